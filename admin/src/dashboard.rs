@@ -33,8 +33,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 use codis_core::api::Stats;
-use codis_core::findings::is_tls_failure;
 use codis_core::model::Topom;
+use codis_core::probes::is_tls_failure;
 use codis_core::xauth;
 use codis_runtime::http::change::{
     Change, Code, Confirmation, ProxyBehind, WAIT_SECONDS_MAX, has_no_leader,

@@ -2,8 +2,8 @@
 
 use anyhow::Context;
 use codis_core::api::Slot;
-use codis_core::findings::is_tls_failure;
 use codis_core::model::Proxy;
+use codis_core::probes::is_tls_failure;
 use codis_core::xauth;
 use codis_runtime::config::read_text;
 use codis_runtime::http::{ClientError, without_scheme};

@@ -284,7 +284,7 @@ impl Call {
     async fn edit_judged(
         self,
         change: impl FnOnce(&mut codis_topom::judge::Product),
-        decide: impl Fn(&codis_topom::Cluster) -> codis_topom::edit::Edit + Send + 'static,
+        decide: impl Fn(&codis_topom::Cluster) -> codis_topom::Edit + Send + 'static,
     ) -> Reply {
         // No flag overrides a refusal, so that comes first.
         decide(&self.context.state.cluster())?;
@@ -296,7 +296,7 @@ impl Call {
     /// Applies a change that depends only on the records.
     async fn edit(
         self,
-        decide: impl FnOnce(&codis_topom::Cluster) -> codis_topom::edit::Edit + Send + 'static,
+        decide: impl FnOnce(&codis_topom::Cluster) -> codis_topom::Edit + Send + 'static,
     ) -> Reply {
         let Audit { who, what } = self.authorized.audit;
         self.context.state.edit(Audit { who, what }, decide).await?;

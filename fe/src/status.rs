@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use codis_core::api::{Finding, MissingProtection, Overview, Status};
-use codis_core::findings::{self, Judge};
+use codis_findings::{self as findings, Judge};
 use codis_runtime::http::{Client, ClientError};
 use serde::Serialize;
 

@@ -1,4 +1,4 @@
-// The Chinese for the format strings in lib/core/src/findings.
+// The Chinese for the format strings in lib/findings/src.
 
 import { ZONES } from "./zh-zones.js";
 

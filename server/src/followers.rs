@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::buffers::MIB;
-use codis_core::findings::DISK_IS_FULL;
 use codis_core::placement::is_host;
+use codis_core::sickness::DISK_IS_FULL;
 use codis_runtime::peer::NOT_OPEN;
 use codis_runtime::tls::{self, Settings, Stream, Tls};
 use codis_runtime::usage;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use codis_core::findings::NOT_RELOADED;
+use codis_core::probes::NOT_RELOADED;
 use codis_runtime::http::percent_encoded;
 use codis_runtime::peer::{Connection, Error};
 use codis_runtime::probes::Target;

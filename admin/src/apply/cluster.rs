@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use codis_core::server_settings::Values;
 use codis_core::units::ByteSize;
-use codis_topom::server_settings::{MAXMEMORY, POLICY};
+use codis_topom::servers::settings::{MAXMEMORY, POLICY};
 
 use super::settings::{Program, Settings, Table, rules};
 

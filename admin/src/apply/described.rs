@@ -7,7 +7,7 @@ use codis_core::addr::host_of;
 use codis_core::api::Stats;
 use codis_core::description::{DescribedHost, NO_REVISION, StoredDescription};
 use codis_core::server_settings::Values;
-use codis_topom::server_settings::{MAXMEMORY, POLICY};
+use codis_topom::servers::settings::{MAXMEMORY, POLICY};
 
 use super::finish::Entrance;
 use super::values::{self, Change, Sources};

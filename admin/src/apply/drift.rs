@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::host_of;
 use codis_runtime::peer::Fields;
-use codis_topom::server_settings::{MAXMEMORY, POLICY};
+use codis_topom::servers::settings::{MAXMEMORY, POLICY};
 use serde_json::Value;
 
 use super::cluster::Cluster;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use codis_core::addr::host_of;
+use codis_core::api::Code;
 use codis_core::api::{Finding, ProxyStats, Severity, Status};
-use codis_core::findings::Code;
 use codis_core::server_settings::Setting;
 use codis_core::xauth;
 use codis_runtime::peer::{Login, Peer};

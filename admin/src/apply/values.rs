@@ -3,7 +3,7 @@
 use codis_core::fsync;
 use codis_core::server_settings::{Values, parse};
 use codis_core::units::ByteSize;
-use codis_topom::server_settings::{MAXMEMORY, POLICY};
+use codis_topom::servers::settings::{MAXMEMORY, POLICY};
 
 use super::settings::shipped_directives;
 use codis_core::escape::shell_word;

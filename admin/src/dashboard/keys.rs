@@ -5,9 +5,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use codis_core::api::Code;
 use codis_core::api::{BigKeys, Finding, HotKeys, HotQuery, KeyInfo, KeyLoad, KeyQuery};
 use codis_core::escape::{escape, unescape};
-use codis_core::findings::Code;
 
 use super::Dashboard;
 use crate::command::{Big, KeysCommand};

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use codis_core::api::Code;
 use codis_core::api::{Blocked, GroupSection, Problem, ProxySection, ServerStats, Stats};
-use codis_core::findings::Code;
 use serde::Serialize;
 
 use super::{Dashboard, problems};

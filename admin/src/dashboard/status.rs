@@ -4,10 +4,11 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Context as _;
+use codis_core::api::Code;
 use codis_core::api::{Finding, MissingProtection, Overview, Severity, Status, ZoneRole};
 use codis_core::failovers::Failover;
-use codis_core::findings::{self, Code, Judge};
 use codis_core::sites::Role;
+use codis_findings::{self as findings, Judge};
 use codis_runtime::http::ClientError;
 use serde::Serialize;
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use codis_core::findings::is_tls_failure;
+use codis_core::probes::is_tls_failure;
 use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
 use codis_runtime::secret::Secret;
 use codis_runtime::tls::{self, Dialer};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use codis_coordinator::{Etcd, SESSION};
+use codis_core::api::Code;
 use codis_core::description::StoredDescription;
-use codis_core::findings::Code;
 use codis_runtime::tls::{Mode, Options, Role};
 use futures_util::future::join_all;
 use tokio::net::TcpStream;

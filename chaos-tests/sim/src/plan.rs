@@ -12,7 +12,7 @@ use std::time::Duration;
 use codis_core::guard::Reads;
 use codis_core::paths::monitor_name;
 use codis_sentinel_proto::settings::WriteCheck;
-use codis_topom::mover::Limits;
+use codis_topom::slots::mover::Limits;
 
 use crate::fault::{self, Comeback, Fault};
 use crate::moment::Moment;

@@ -15,7 +15,7 @@ use codis_core::records::Term;
 use codis_core::table::{Layout, Revision};
 use codis_topom::Change;
 use codis_topom::dashboard::ProxyFigures;
-use codis_topom::watchlist::{Fields, Order};
+use codis_topom::sentinels::watchlist::{Fields, Order};
 
 use crate::net::ConnId;
 

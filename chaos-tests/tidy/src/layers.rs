@@ -2,6 +2,7 @@
 
 mod dashboard;
 mod sentinel;
+mod topom;
 
 use super::files::{Tree, fail_if_any};
 

@@ -5,7 +5,8 @@ use axum::http::Uri;
 use axum::routing::put;
 use codis_runtime::http::json;
 use codis_topom::Cluster;
-use codis_topom::edit::{self, Edit};
+use codis_topom::Edit;
+use codis_topom::edit::{self};
 
 use super::call::Call;
 use super::{App, Reply};

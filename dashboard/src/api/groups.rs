@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::{get, put};
 use codis_runtime::http::json;
-use codis_topom::inquiry::Silent;
+use codis_topom::groups::inquiry::Silent;
 use codis_topom::{Cluster, Refusal, edit};
 
 use super::audited::is_forced;

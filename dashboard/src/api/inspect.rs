@@ -5,7 +5,7 @@ use axum::extract::RawQuery;
 use axum::routing::{post, put};
 use codis_core::api::{ClientFilter, ClientQuery, HotQuery, KeyQuery, MonitorQuery, ScanQuery};
 use codis_runtime::http::{JsonBody, json, ok};
-use codis_topom::rebalance::Plan;
+use codis_topom::slots::rebalance::Plan;
 
 use super::call::Call;
 use super::{App, Reply};

@@ -3,7 +3,7 @@
 use axum::Router;
 use axum::routing::get;
 use codis_runtime::http::json;
-use codis_topom::form;
+use codis_topom::proxies::form;
 
 use super::call::{Authorized, Call};
 use super::{App, Reply};

@@ -3,7 +3,7 @@
 use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::put;
-use codis_topom::pins::{PinChange, Place, parse_databases};
+use codis_topom::slots::pins::{PinChange, Place, parse_databases};
 
 use super::call::Call;
 use super::{App, Reply, done};

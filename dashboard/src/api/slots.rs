@@ -5,7 +5,8 @@ use axum::routing::put;
 use codis_core::model::SlotMapping;
 use codis_runtime::http::JsonBody;
 use codis_topom::Cluster;
-use codis_topom::edit::{self, Edit};
+use codis_topom::Edit;
+use codis_topom::edit::{self};
 
 use super::call::Call;
 use super::mappings::Mappings;

@@ -11,9 +11,9 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_topom::adopt::Seen;
 use codis_topom::dashboard::{Answer, Call, Reading, StoreFailure};
-use codis_topom::mover::{Command, Outcome};
+use codis_topom::sentinels::adopt::Seen;
+use codis_topom::slots::mover::{Command, Outcome};
 use codis_topom::{Change, Records};
 use futures_util::future::{BoxFuture, FutureExt};
 

@@ -23,7 +23,7 @@ use codis_runtime::host;
 use codis_runtime::shutdown::Shutdown;
 use codis_topom::Dashboard;
 use codis_topom::dashboard::{self, Effect, Figure, Input, Reply, Ticket, View};
-use codis_topom::mover::Limits;
+use codis_topom::slots::mover::Limits;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 

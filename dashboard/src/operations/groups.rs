@@ -10,8 +10,9 @@ use codis_core::addr::Addr;
 use codis_core::stamp::UNWITNESSED;
 use codis_runtime::host;
 use codis_runtime::http::change::WAIT_SECONDS_MAX;
-use codis_topom::admission::Finding;
-use codis_topom::{Cluster, Refusal, edit, identities};
+use codis_topom::groups::admission::Finding;
+use codis_topom::servers::identities;
+use codis_topom::{Cluster, Refusal, edit};
 
 use crate::base::failure::{Failure, Kind};
 use crate::term::context::Context;

@@ -1,4 +1,4 @@
-//! Drains hosts, keeps masters off them, and balances masters. [`codis_topom::hosts`] decides.
+//! Drains hosts, keeps masters off them, and balances masters. [`codis_topom::placement::hosts`] decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use codis_core::sickness::Sickness;
 use codis_core::topology::parking;
 use codis_runtime::peer::{Error, Fields};
 use codis_topom::edit::{self, Lent};
-use codis_topom::hosts::{self, Hosts, Others};
-use codis_topom::inquiry::Silent;
+use codis_topom::groups::inquiry::Silent;
 use codis_topom::judge::{self, Product};
+use codis_topom::placement::hosts::{self, Hosts, Others};
 use codis_topom::{Cluster, Refusal};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};

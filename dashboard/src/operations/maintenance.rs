@@ -6,7 +6,7 @@ use codis_core::api::Finding;
 use codis_core::paths::monitor_name;
 use codis_core::records::{Acknowledgement, Pause};
 use codis_topom::dashboard::Task;
-use codis_topom::watchlist::PAUSED_UNTIL;
+use codis_topom::sentinels::watchlist::PAUSED_UNTIL;
 use codis_topom::{Cluster, edit};
 
 use crate::base::failure::Failure;

@@ -1,4 +1,4 @@
-//! Checks the proxies and the masters before pins change. [`codis_topom::pins`] decides.
+//! Checks the proxies and the masters before pins change. [`codis_topom::slots::pins`] decides.
 
 use std::time::Duration;
 

@@ -9,15 +9,16 @@ use std::time::Duration;
 
 use codis_core::api::ProxySentinels;
 use codis_core::epoch::Epoch;
-use codis_core::findings::LostWrites;
 use codis_core::mastership::Mastership;
 use codis_core::model::ActionState;
 use codis_core::paths::monitor_name;
+use codis_findings::LostWrites;
 use codis_runtime::host;
 use codis_topom::dashboard::Task;
-use codis_topom::inquiry::Silent;
-use codis_topom::promote::Promotion;
-use codis_topom::{Cluster, Refusal, adopt};
+use codis_topom::groups::inquiry::Silent;
+use codis_topom::groups::promote::Promotion;
+use codis_topom::sentinels::adopt;
+use codis_topom::{Cluster, Refusal};
 use tokio::time::Instant;
 
 use crate::base::failure::{Failure, Kind};

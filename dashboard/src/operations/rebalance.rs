@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use codis_core::api::MemoryForecast;
 use codis_runtime::peer::{self, Peer};
-use codis_topom::goal::{Counted, Weights};
-use codis_topom::rebalance::{Memory, Plan};
+use codis_topom::slots::goal::{Counted, Weights};
+use codis_topom::slots::rebalance::{Memory, Plan};
 use codis_topom::{Cluster, Refusal, edit};
 use tokio::task::JoinSet;
 
@@ -16,7 +16,7 @@ use crate::peers::{keyspace, memory};
 use crate::term::context::Context;
 use crate::term::state::Audit;
 
-pub use codis_topom::goal::{By, Goal};
+pub use codis_topom::slots::goal::{By, Goal};
 
 /// How long a server may take to count the keys of its slots.
 const COUNT_MAX: Duration = Duration::from_secs(3);

@@ -15,7 +15,7 @@ use codis_core::stamp::{ProductId, Stamp};
 use codis_runtime::{host, peer, sentinels};
 use codis_topom::Cluster;
 use codis_topom::recover::{self, Attempt, Evidence, ProxyEvidence, SentinelEvidence};
-use codis_topom::watchlist::{self, stamps};
+use codis_topom::sentinels::watchlist::{self, stamps};
 use futures_util::future::join_all;
 
 use crate::base::failure::Failure;

@@ -1,4 +1,4 @@
-//! Applies the settings of the product to its servers. [`codis_topom::server_settings`] decides.
+//! Applies the settings of the product to its servers. [`codis_topom::servers::settings`] decides.
 
 mod left;
 
@@ -6,18 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::findings::SettingDiffers;
 use codis_core::fsync::SKIPS_SETTING;
 use codis_core::server_settings::{
     CLIENTS_LIMIT, FILE_SETTINGS, Invalid, NORMAL_LIMIT, NOTE_SETTING, Setting, Values, argument,
     parameter, parse, reported,
 };
+use codis_findings::SettingDiffers;
 use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
-use codis_topom::inquiry::ServerState;
+use codis_topom::groups::inquiry::ServerState;
 use codis_topom::judge::Promise;
-use codis_topom::server_settings::{self as rules, MAXMEMORY, Order, POLICY, Server};
+use codis_topom::servers::settings::{self as rules, MAXMEMORY, Order, POLICY, Server};
 use futures_util::future::join_all;
 use redis::{Value, cmd};
 use tokio::time::Instant;

@@ -1,14 +1,14 @@
-//! Adds spares, and empties retired servers. [`codis_topom::spares`] decides.
+//! Adds spares, and empties retired servers. [`codis_topom::placement::spares`] decides.
 
 use std::time::Duration;
 
-use codis_core::findings::Code;
+use codis_core::api::Code;
 use codis_core::identity::{Binding, ServerId};
 use codis_core::placement::Retired;
 use codis_core::records::GroupIdentity;
 use codis_runtime::peer::{Error, Peer};
-use codis_topom::admission::{Finding, Weight};
 use codis_topom::edit;
+use codis_topom::groups::admission::{Finding, Weight};
 use redis::{Value, cmd};
 use tokio::time::{Instant, sleep};
 
@@ -226,6 +226,6 @@ async fn release(context: &Context, addr: &str, id: Option<ServerId>) -> Result<
         user,
         ..former.unwrap_or_default()
     };
-    let commands = codis_topom::identities::release(&server, &record);
+    let commands = codis_topom::servers::identities::release(&server, &record);
     identities::execute(context, &mut peer, &commands).await
 }

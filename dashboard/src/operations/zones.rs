@@ -1,4 +1,4 @@
-//! Changes the roles of zones, and carries out takeovers. [`codis_topom::sites`] decides.
+//! Changes the roles of zones, and carries out takeovers. [`codis_topom::placement::sites`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use codis_core::sites::{Role, Skip};
 use codis_runtime::peer::Error;
 use codis_runtime::sentinels;
 use codis_topom::Cluster;
-use codis_topom::inquiry::Silent;
-use codis_topom::sites::{self, PRICE_OF_SKIP, Roles, Survey};
+use codis_topom::groups::inquiry::Silent;
+use codis_topom::placement::sites::{self, PRICE_OF_SKIP, Roles, Survey};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -1,4 +1,4 @@
-//! Inspects the servers of each group, and executes the plans of [`codis_topom::identities`].
+//! Inspects the servers of each group, and executes the plans of [`codis_topom::servers::identities`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use codis_runtime::beat;
 use codis_runtime::identity;
 use codis_runtime::peer::{Error, Login, Peer};
 use codis_topom::Cluster;
-use codis_topom::identities::{self, Command, Facts, Inspected, Users};
+use codis_topom::servers::identities::{self, Command, Facts, Inspected, Users};
 use futures_util::future::join_all;
 use redis::{Cmd, Value, cmd};
 use tokio::time::Instant;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use codis_core::model::Group;
 use codis_runtime::peer::{self, Peer};
 use codis_topom::Cluster;
-use codis_topom::rebalance::{GroupMemory, Memory, Sample};
+use codis_topom::slots::rebalance::{GroupMemory, Memory, Sample};
 use futures_util::future::try_join_all;
 
 use super::keyspace;

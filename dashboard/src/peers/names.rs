@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_topom::dashboard::Input;
-use codis_topom::form;
+use codis_topom::proxies::form;
 use futures_util::future::join_all;
 
 use crate::term::context::Context;

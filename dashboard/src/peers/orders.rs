@@ -9,7 +9,7 @@ use codis_core::addr::Addr;
 use codis_runtime::identity;
 use codis_runtime::peer::{Error, Login, Peer};
 use codis_runtime::sentinels;
-use codis_topom::orders::{Order, guarded_group};
+use codis_topom::servers::orders::{Order, guarded_group};
 use redis::{Cmd, FromRedisValue};
 use tokio::time::Instant;
 

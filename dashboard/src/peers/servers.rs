@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use codis_runtime::peer::{Error, Fields};
-use codis_topom::inquiry::ServerState;
+use codis_topom::groups::inquiry::ServerState;
 
 use crate::term::context::Context;
 use crate::term::state::Audit;

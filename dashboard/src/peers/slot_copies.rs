@@ -8,7 +8,7 @@ mod stops;
 use std::sync::Arc;
 
 use codis_core::slot::SlotId;
-use codis_topom::mover::{Outcome, SlotCopy};
+use codis_topom::slots::mover::{Outcome, SlotCopy};
 use codis_transfer::{Failure, Migrations, Names, STOPPED, SlotCall};
 
 use crate::term::context::Context;

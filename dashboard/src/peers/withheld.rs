@@ -10,7 +10,9 @@ use codis_core::model::Group;
 use codis_core::paths::monitor_name;
 use codis_core::topology::is_parked_master;
 use codis_runtime::peer::{Error, Fields, Peer};
-use codis_topom::confirm::{Monitors, Rival, Standing, has_succeeded, proxies_remember, rival};
+use codis_topom::sentinels::confirm::{
+    Monitors, Rival, Standing, has_succeeded, proxies_remember, rival,
+};
 use futures_util::future::join_all;
 
 use crate::base::failure::Failure;

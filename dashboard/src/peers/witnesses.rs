@@ -1,6 +1,6 @@
 //! Asks proxies and sentinels what they know about the records and the masters.
 //!
-//! The machine decides what follows from their stamps, and [`codis_topom::confirm`] from their
+//! The machine decides what follows from their stamps, and [`codis_topom::sentinels::confirm`] from their
 //! masters.
 
 use std::collections::BTreeMap;
@@ -14,11 +14,12 @@ use codis_core::paths::monitor_name;
 use codis_core::stamp::{Conflict, Stamp};
 use codis_runtime::http::ClientError;
 use codis_runtime::{beat, peer};
-use codis_topom::confirm::{self, Unconfirmed, Word};
+use codis_topom::Cluster;
 use codis_topom::dashboard::{Input, Task, Testimony, Witness};
-use codis_topom::orders::Order;
-use codis_topom::watchlist::{Fields, stamps};
-use codis_topom::{Cluster, adopt};
+use codis_topom::sentinels::adopt;
+use codis_topom::sentinels::confirm::{self, Unconfirmed, Word};
+use codis_topom::sentinels::watchlist::{Fields, stamps};
+use codis_topom::servers::orders::Order;
 use tokio::time::Instant;
 
 use crate::base::failure::Failure;

@@ -1,4 +1,4 @@
-//! Brings the acknowledgement mode of the product into force. [`codis_topom::write_ack`] decides.
+//! Brings the acknowledgement mode of the product into force. [`codis_topom::sentinels::write_ack`] decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use codis_core::release::Release;
 use codis_core::write_ack::WriteAck;
 use codis_runtime::beat;
 use codis_topom::dashboard::EditError;
-use codis_topom::write_ack::{Observed, awaits_default, unsupported};
+use codis_topom::sentinels::write_ack::{Observed, awaits_default, unsupported};
 use codis_topom::{Change, Cluster, Refusal};
 use futures_util::future::join_all;
 

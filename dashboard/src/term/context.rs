@@ -57,7 +57,7 @@ pub struct Context {
     /// The recent cuts, and the followers of backups.
     pub(crate) backups: crate::term::cuts::Backups,
     /// The syncs of replicas, and the buffers that they need.
-    pub(crate) replication: std::sync::Mutex<codis_topom::replication::Replication>,
+    pub(crate) replication: std::sync::Mutex<codis_topom::servers::replication::Replication>,
     /// Taken while the settings of servers are applied, so that an old value cannot arrive last.
     pub(crate) configuring: tokio::sync::Semaphore,
 }
@@ -85,7 +85,7 @@ impl Context {
     /// An older `apply` did not store the 0 of a description, because that was the default.
     pub fn file_mode(&self, cluster: &Cluster) -> Option<WriteAck> {
         let file = self.settings.write_ack();
-        if !codis_topom::write_ack::awaits_default(cluster, file) {
+        if !codis_topom::sentinels::write_ack::awaits_default(cluster, file) {
             return file;
         }
         let described = self.store.description().record.clone()?;
@@ -97,6 +97,6 @@ impl Context {
 
     /// Returns the acknowledgement mode of the product.
     pub fn write_ack(&self) -> WriteAck {
-        codis_topom::write_ack::mode(&self.state.cluster(), self.settings.write_ack())
+        codis_topom::sentinels::write_ack::mode(&self.state.cluster(), self.settings.write_ack())
     }
 }

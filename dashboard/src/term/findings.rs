@@ -2,10 +2,10 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use codis_core::findings::{Judge, OVERLOAD};
 use codis_core::model::SlotMapping;
 use codis_core::series::Series;
-use codis_topom::tally::Tally;
+use codis_findings::{Judge, OVERLOAD};
+use codis_topom::slots::tally::Tally;
 
 use crate::term::polls::unixtime;
 

@@ -18,10 +18,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use codis_core::api::{
     Overload, ProxyProtections, ProxyReport, ProxyStats, SentinelStats, ServerStats,
 };
-use codis_core::findings::{CheckedCertificate, LostWrites};
 use codis_core::series::Commands;
 use codis_core::sickness::Sickness;
 use codis_core::time::Time;
+use codis_findings::{CheckedCertificate, LostWrites};
 use tokio::sync::Notify;
 
 pub use pace::Pace;
@@ -55,7 +55,7 @@ pub struct Polls {
     servers: Mutex<Answers<Info>>,
     /// The spares and the retired servers.
     idle: Mutex<BTreeMap<String, spares::Idle>>,
-    coordinators: Mutex<Vec<codis_core::findings::CoordinatorMember>>,
+    coordinators: Mutex<Vec<codis_findings::CoordinatorMember>>,
     proxies: Mutex<Answers<ProxyStats>>,
     sentinels: Mutex<Answers<SentinelStats>>,
     /// By which other addresses the servers are known.
@@ -71,8 +71,8 @@ pub struct Polls {
     losses: Mutex<Vec<LostWrites>>,
     /// Those of promotions that no sentinel has recorded.
     own_losses: Mutex<Vec<LostWrites>>,
-    unbound: Mutex<Vec<codis_core::findings::Unbound>>,
-    setting_differences: Mutex<Vec<codis_core::findings::SettingDiffers>>,
+    unbound: Mutex<Vec<codis_findings::Unbound>>,
+    setting_differences: Mutex<Vec<codis_findings::SettingDiffers>>,
     syncs_each_write: Mutex<BTreeMap<u32, bool>>,
     /// When each standby has last called.
     standbys: Mutex<BTreeMap<String, tokio::time::Instant>>,
@@ -118,8 +118,12 @@ pub(crate) struct Notes {
     pub(crate) certificates: BTreeMap<String, CheckedCertificate>,
     /// By the token of the proxy.
     pub(crate) proxies: BTreeMap<String, ProxyDetails>,
-    /// Overloads and blocked servers.
-    pub(crate) probes: codis_core::findings::Probes,
+    /// The servers that do not answer, although their kernel does.
+    pub(crate) listening: BTreeSet<String>,
+    /// The files of each server that uses TLS.
+    pub(crate) server_files: BTreeMap<String, codis_findings::ServerFiles>,
+    /// The sentinels that were removed by force, and still monitor the product.
+    pub(crate) removed_sentinels: Vec<String>,
 }
 
 impl Polls {
@@ -194,7 +198,7 @@ impl Polls {
     /// Recent failovers that lost writes.
     pub fn losses(&self) -> Vec<LostWrites> {
         let (now, mut own) = (unixtime(), held(&self.own_losses));
-        own.retain(|it| now.abs_diff(it.at) < codis_core::findings::LOSS_SHOWN_FOR.as_secs());
+        own.retain(|it| now.abs_diff(it.at) < codis_findings::LOSS_SHOWN_FOR.as_secs());
         [&held(&self.losses)[..], &own].concat()
     }
 

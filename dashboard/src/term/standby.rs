@@ -17,14 +17,15 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
 use codis_core::api::{Finding, Overview, Status};
-use codis_core::findings;
 use codis_core::model::Topom;
 use codis_core::records::Term;
+use codis_findings as findings;
 use codis_runtime::build;
 use codis_runtime::http::forward::{ForwardError, Forwarder, Hop};
 use codis_runtime::http::{self, json};
 use codis_runtime::probes::Prober;
-use codis_topom::{Cluster, form};
+use codis_topom::Cluster;
+use codis_topom::proxies::form;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_topom::Cluster;
+use codis_topom::Edit;
 use codis_topom::dashboard::{
     Answer, EditError, Input, ProxyState, Push, Reply, Request, Said, SentinelsState, SlotsState,
     Task,
 };
-use codis_topom::edit::Edit;
-use codis_topom::inquiry::Silent;
-use codis_topom::pins::PinChange;
+use codis_topom::groups::inquiry::Silent;
+use codis_topom::slots::pins::PinChange;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::base::failure::{Failure, Kind};

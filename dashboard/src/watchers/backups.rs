@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use codis_core::api::{Cut, Cuts, CutsQuery, Sequence, Sources};
 use codis_core::stamp::ProductId;
-use codis_topom::cut;
+use codis_topom::slots::cut;
 use tokio::time::{Instant, sleep_until};
 
 pub(crate) use exact::cut;

@@ -1,5 +1,5 @@
 //! Relaxes `appendfsync` at replicas, and restores it where that is no longer safe.
-//! [`codis_topom::fsync`] decides.
+//! [`codis_topom::servers::fsync`] decides.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use codis_core::paths::monitor_name;
 use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
-use codis_topom::fsync::{self as rules, Goal, Server};
-use codis_topom::orders::Order;
+use codis_topom::servers::fsync::{self as rules, Goal, Server};
+use codis_topom::servers::orders::Order;
 use futures_util::future::join_all;
 use redis::cmd;
 

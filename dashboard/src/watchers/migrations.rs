@@ -5,7 +5,8 @@ mod capabilities;
 use codis_core::api::{CopyProgress, Progress, SlotActionSection, SlotProgress};
 use codis_core::model::ActionState;
 
-use codis_topom::{Cluster, mover};
+use codis_topom::Cluster;
+use codis_topom::slots::mover;
 use codis_transfer::OVERTAKEN;
 
 use crate::term::context::Context;

@@ -1,12 +1,12 @@
 //! Notes at each server whether it starts parked as a master, and restores the reads that such a
-//! start has turned off. [`codis_topom::parking`] decides.
+//! start has turned off. [`codis_topom::servers::parking`] decides.
 
 use std::sync::Arc;
 
 use codis_core::server_settings::NOTE_SETTING;
 use codis_runtime::beat;
 use codis_runtime::peer::Error;
-use codis_topom::parking::changes;
+use codis_topom::servers::parking::changes;
 use futures_util::future::join_all;
 use redis::cmd;
 

@@ -1,10 +1,10 @@
-//! Collects the polls from which [`codis_topom::spares`] and [`codis_topom::hosts`] decide.
+//! Collects the polls from which [`codis_topom::placement::spares`] and [`codis_topom::placement::hosts`] decide.
 
 use codis_core::api::{HostStatus, Stats, Status, ZoneStatus};
 use codis_core::paths::monitored_group;
 use codis_topom::Cluster;
-use codis_topom::hosts::{Hosts, Others};
-use codis_topom::spares::{Policy, Polls, Survey};
+use codis_topom::placement::hosts::{Hosts, Others};
+use codis_topom::placement::spares::{Policy, Polls, Survey};
 
 use crate::base::config::Settings;
 use crate::peers::witnesses;

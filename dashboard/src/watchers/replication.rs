@@ -1,4 +1,4 @@
-//! Follows syncs, and sets the buffers of the servers. [`codis_topom::replication`] decides.
+//! Follows syncs, and sets the buffers of the servers. [`codis_topom::servers::replication`] decides.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use codis_core::api::{SyncProgress, Usage};
 use codis_core::buffers::Report;
-use codis_core::findings::Probes;
 use codis_core::server_settings::NOTE_SETTING;
 use codis_core::sickness::Sickness;
 use codis_core::time::Time;
+use codis_findings::Facts;
 use codis_runtime::beat;
 use codis_runtime::peer::{Error, Peer};
-use codis_topom::replication::{
+use codis_topom::servers::replication::{
     Config, FURTHER_SETTINGS, Group, Replication, SETTINGS, syncing_clients,
 };
 use futures_util::future::{join, join_all};
@@ -43,7 +43,7 @@ pub(crate) fn usage(context: &Context) -> Vec<(String, Usage)> {
 }
 
 /// Adds the limits at which servers close a connection of a proxy.
-pub(crate) fn add_reply_limits(context: &Context, to: &mut Probes) {
+pub(crate) fn add_reply_limits(context: &Context, to: &mut Facts<'_>) {
     let machine = machine(context);
     to.reply_limits = machine.reply_limits();
     to.clients_limits = machine.clients_limits();

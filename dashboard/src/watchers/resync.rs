@@ -1,4 +1,4 @@
-//! Forces a full sync at replicas that have skipped a write. [`codis_topom::resync`] decides.
+//! Forces a full sync at replicas that have skipped a write. [`codis_topom::servers::resync`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use codis_core::time::Time;
 use codis_runtime::beat;
 use codis_runtime::peer::Error;
-use codis_topom::orders::Order;
-use codis_topom::resync::{Attempts, would_help};
+use codis_topom::servers::orders::Order;
+use codis_topom::servers::resync::{Attempts, would_help};
 use tokio::time::Instant;
 
 use crate::peers::{orders, servers, witnesses, write_ack};

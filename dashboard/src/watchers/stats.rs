@@ -7,11 +7,11 @@ use codis_core::api::{
     ProxySection, SentinelSection, SentinelStats, ServerStats, SlotRange, Stats, Status, Usage,
     ZoneRole,
 };
-use codis_core::findings::{Facts, Judge};
 use codis_core::model::SlotMapping;
+use codis_findings::{Facts, Judge};
 use codis_runtime::build;
 use codis_topom::Cluster;
-use codis_topom::blocked::{self, ObservedProduct};
+use codis_topom::sentinels::blocked::{self, ObservedProduct};
 
 use crate::peers::write_ack;
 use crate::term::context::Context;
@@ -146,8 +146,8 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
     let unconfirmed = crate::peers::witnesses::unconfirmed(context, cluster);
     let (store, usage) = (context.store.health().clone(), usage(context));
     let notes = context.polls.notes().clone();
-    judge.note_unfenced(notes.unfenced);
-    let facts = Facts {
+    let described = context.store.description().record.clone();
+    let mut facts = Facts {
         is_quota_unknown: store.is_usage_hidden() && context.settings.coordinator_name == "etcd",
         dashboards: &placement::dashboards(context),
         rival: notes.rival.as_deref(),
@@ -169,24 +169,22 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         unbound: &context.polls.unbound(),
         settings: &context.polls.setting_differences(),
         certificates: &context.polls.certificates(),
+        unfenced: notes.unfenced,
+        listening: notes.listening,
+        server_files: notes.server_files,
+        removed_sentinels: notes.removed_sentinels,
+        too_old: context.polls.too_old(cluster),
+        rotation: described.map(|it| it.rotation.clone()).unwrap_or_default(),
+        ..Facts::default()
     };
-    let mut probes = notes.probes;
     for (token, details) in notes.proxies {
-        probes
-            .overloads
-            .extend(details.overloads.map(|it| (token.clone(), it)));
-        probes
-            .users_digests
-            .extend(details.users_digest.map(|it| (token.clone(), it)));
-        probes.client_ports.insert(token, details.client_ports);
+        (facts.overloads).extend(details.overloads.map(|it| (token.clone(), it)));
+        (facts.users_digests).extend(details.users_digest.map(|it| (token.clone(), it)));
+        facts.client_ports.insert(token, details.client_ports);
     }
-    probes.too_old = context.polls.too_old(cluster);
-    if let Some(described) = &context.store.description().record {
-        probes.rotation.clone_from(&described.rotation);
-    }
-    (context.polls).add_failed_probes(stats, facts.dashboards, &mut probes);
-    replication::add_reply_limits(context, &mut probes);
-    let verdict = judge.judge_with(stats, &facts, &probes);
+    context.polls.add_failed_probes(stats, &mut facts);
+    replication::add_reply_limits(context, &mut facts);
+    let verdict = judge.judge(stats, &facts);
     (stats.findings, stats.problems) = (Some(verdict.findings), verdict.problems);
 }
 

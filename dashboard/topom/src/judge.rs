@@ -9,7 +9,7 @@ mod tests;
 
 use std::fmt;
 
-use codis_core::findings::CLOCK_SKEW_MAX;
+use codis_core::time::CLOCK_SKEW_MAX;
 use codis_core::write_ack::WriteAck;
 
 pub use product::{Group, Limits, Process, Product, Server, quorum};

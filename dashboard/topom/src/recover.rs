@@ -22,8 +22,9 @@ use codis_core::stamp::{Conflict, ProductId, ProductRecord, Stamp};
 use codis_core::table::Revision;
 use codis_core::write_ack::WriteAck;
 
-use crate::watchlist::{Fields, Leasing, WRITE_ACK_SYNC, stamps};
-use crate::{Change, Cluster, edit, stamp};
+use crate::records::stamp;
+use crate::sentinels::watchlist::{Fields, Leasing, WRITE_ACK_SYNC, stamps};
+use crate::{Change, Cluster, edit};
 
 pub use attempt::{Attempt, Decision, may_be_lost};
 pub use keys::gaps;
@@ -414,9 +415,9 @@ fn guards(
     if seen.is_empty() && (cluster.fence().leases || evidence.newest_proxy().is_none()) {
         return None;
     }
-    let before = crate::write_ack::mode(cluster, file);
+    let before = crate::sentinels::write_ack::mode(cluster, file);
     let is_fenced = evidence.proxies.iter().any(|it| it.is_fenced);
-    let written = crate::write_ack::written(cluster, file);
+    let written = crate::sentinels::write_ack::written(cluster, file);
     if seen.is_empty() && is_fenced {
         // The default may have been in force, and must not end for lack of a witness.
         let mode = written.unwrap_or(defaults::WRITE_ACK);

@@ -4,7 +4,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use codis_core::api::WRITERS_FIELD;
-use codis_core::findings::without_clients;
+use codis_findings::without_clients;
 use codis_runtime::http::RESPONSE_BYTES_MAX;
 use serde_json::Value;
 

@@ -13,7 +13,7 @@ function sources(folder, isWanted) {
 }
 
 const page = sources("../../ui/", (name) => name.endsWith(".js")).flatMap((text) => [...text.matchAll(/\bt\("([^"]+)"/g)].map((found) => found[1]));
-const findings = sources("../../../lib/core/src/", (name) => name.startsWith("findings") && name.endsWith(".rs") && !name.includes("tests"))
+const findings = sources("../../../lib/findings/src/", (name) => name.endsWith(".rs") && !name.includes("tests"))
   .flatMap((text) => [...text.split("#[cfg(test)]\nmod tests {")[0].replace(/\\\n\s*/g, "").matchAll(/"([A-Z{][^"\n]* (?:\\"|[^"\n])*\.)"/g)])
   .map((found) => found[1].replaceAll('\\"', '"'));
 const protections = sources("../../../lib/core/src/api/", (name) => name === "protections.rs")

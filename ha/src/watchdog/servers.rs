@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::findings::is_tls_failure;
+use codis_core::probes::is_tls_failure;
 use codis_runtime::peer::{self, Fields, Login, Peer};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;

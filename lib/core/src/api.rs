@@ -4,6 +4,7 @@ mod applications;
 mod backup;
 mod certificate;
 mod clients;
+mod code;
 mod dashboard;
 pub(crate) mod databases;
 mod digest;
@@ -14,6 +15,7 @@ mod keys;
 mod monitor;
 mod overload;
 mod placement;
+mod polls;
 mod problem;
 mod protections;
 mod proxy;
@@ -35,6 +37,7 @@ pub use certificate::{Certificate, Validity};
 pub use clients::{
     ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, GroupBy, Membership,
 };
+pub use code::Code;
 pub use dashboard::{
     Blocked, CopyProgress, GroupSection, GroupSet, MasterFields, Overview, Progress, ProxyReport,
     ProxySection, SentinelMonitored, SentinelSection, SentinelStats, ServerStats,
@@ -51,6 +54,7 @@ pub use monitor::{
 };
 pub use overload::Overload;
 pub use placement::{HostStatus, ReplacementStatus, SpareState, SpareStatus, ZoneStatus};
+pub use polls::{Down, Info, Poll, SENTINEL_ID, votes_needed};
 pub use problem::Problem;
 pub use protections::{MissingProtection, ProxyProtections};
 pub use proxy::{
@@ -59,7 +63,7 @@ pub use proxy::{
 };
 pub use recovery::{Overlap, ProxyWitness, Recovery, RecoveryRequest};
 pub use sharding::{Risk, RiskReport, RiskyRequests, ShardingCheck};
-pub(crate) use sites::seconds_behind;
+pub use sites::seconds_behind;
 pub use sites::{GroupTakeover, Takeover, ZoneRole};
 pub use status::{
     GroupStatus, Health, ProxyStatus, SentinelStatus, ServerStatus, Status, Switchover,

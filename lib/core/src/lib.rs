@@ -18,7 +18,6 @@ pub mod description;
 pub mod epoch;
 pub mod escape;
 pub mod failovers;
-pub mod findings;
 pub mod fsync;
 pub mod fuzzing;
 pub mod glob;

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::rng::SplitMix64;
 use crate::time::Time;
 
+/// The `reload_error` of a server whose renewed files are usable.
+pub const NOT_RELOADED: &str = "codis-server-start has no login that may run CONFIG SET";
+
 /// The field of a sentinel's `INFO` with its failures, as a JSON array.
 pub const FIELD: &str = "codis_failed_probes";
 /// The field of a sentinel's `INFO` that says why it has not loaded its changed TLS files. It is
@@ -67,6 +70,12 @@ impl Failure {
     pub fn was_running(&self, steady_for: Duration) -> bool {
         steady_for >= Duration::from_millis(self.age_ms) + Duration::from_secs(2)
     }
+}
+
+/// Returns true if the text of a connection error says that the peer answered, and that a
+/// certificate was rejected or only one side uses TLS.
+pub fn is_tls_failure(error: &str) -> bool {
+    error.contains("TLS: ")
 }
 
 pub(crate) fn is_refused_login(error: &str) -> bool {

@@ -4,6 +4,9 @@
 
 use crate::api::{ProxyReport, Stats};
 
+/// Why a server is down. It says so during a start, and the dashboard adds it to later errors.
+pub const DISK_IS_FULL: &str = "its disk is full";
+
 /// The field of `INFO` with the name of a [`Sickness`]. The dashboard adds it for a server.
 pub const FIELD: &str = "codis_sickness";
 /// The field of `INFO` that the dashboard adds for a server whose files had an ambiguous end of a
@@ -85,7 +88,7 @@ impl Stats {
     }
 
     /// Returns true if the sentinel at this address monitors groups, but does not vote yet.
-    pub(crate) fn is_rejoining(&self, addr: &str) -> bool {
+    pub fn is_rejoining(&self, addr: &str) -> bool {
         let poll = self.sentinel_poll(addr).up();
         poll.is_some_and(|it| {
             it.stats.contains_key("sentinel_rejoining") && !it.sentinel.is_empty()

@@ -7,6 +7,9 @@ use std::fmt;
 use std::ops::{Add, AddAssign};
 use std::time::Duration;
 
+/// A smaller difference between two clocks may be only the delay of a poll.
+pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(15);
+
 /// A point on a monotonic clock, as the distance from the shell's origin.
 ///
 /// Values from two processes cannot be compared.

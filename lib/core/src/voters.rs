@@ -1,7 +1,7 @@
 //! Which of the sentinels that answer the dashboard can also vote together.
 
+use crate::api::SENTINEL_ID;
 use crate::api::Stats;
-use crate::findings::SENTINEL_ID;
 
 /// The field that the dashboard adds to a sentinel's `INFO`: the running sentinels that it reports
 /// as down, as addresses with commas between them.
@@ -13,7 +13,7 @@ pub const REFUSING_FIELD: &str = "codis_refusing_sentinels";
 impl Stats {
     /// Returns the sentinels that answer, but are outside the largest set in which each one reaches
     /// all others. A wrong password, a certificate or a firewall can be the cause.
-    pub(crate) fn isolated_sentinels(&self) -> Vec<&str> {
+    pub fn isolated_sentinels(&self) -> Vec<&str> {
         let all = self.sentinels.model.servers.iter().map(String::as_str);
         let mut together =
             Vec::from_iter(all.filter(|addr| self.sentinel_poll(addr).up().is_some()));

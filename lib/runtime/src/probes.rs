@@ -198,7 +198,7 @@ pub fn dial_fault(error: &io::Error) -> Fault {
 
 /// This crate marks each of its errors that TLS has caused.
 fn transport_fault(text: String, otherwise: Cause) -> Fault {
-    match codis_core::findings::is_tls_failure(&text) {
+    match codis_core::probes::is_tls_failure(&text) {
         true => fault(Cause::Tls, text),
         false => fault(otherwise, text),
     }

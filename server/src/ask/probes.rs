@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::findings::is_tls_failure;
+use codis_core::probes::is_tls_failure;
 use codis_runtime::peer::{Login, Peer, diagnose};
 use tokio::task::JoinSet;
 

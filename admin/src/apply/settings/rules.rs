@@ -2,7 +2,7 @@
 
 use codis_core::lex;
 use codis_core::server_settings::{self, ALLOWED, Setting, parameter};
-use codis_topom::server_settings::warning;
+use codis_topom::servers::settings::warning;
 
 use super::{Program, SERVER_PROGRAM, SHIPPED_DASHBOARD, SHIPPED_PROXY, Value, shipped_directives};
 

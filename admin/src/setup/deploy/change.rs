@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use codis_core::findings::Code;
+use codis_core::api::Code;
 
 use super::plan::Plan;
 use super::remote::Remote;

@@ -1,7 +1,7 @@
 //! The lines of a description that give up the syncing master and confirmed reads.
 
 use codis_core::write_ack::WriteAck;
-use codis_topom::server_settings::POLICY;
+use codis_topom::servers::settings::POLICY;
 
 use super::Layout;
 use crate::apply::settings::{Program, Value};

@@ -6,9 +6,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 use anyhow::bail;
+use codis_core::api::Code;
 use codis_core::api::{Finding, GroupStatus, ServerStatus, Status};
 use codis_core::applies::{Abilities, Defect};
-use codis_core::findings::Code;
 use codis_topom::judge;
 
 use crate::apply::cluster::Host;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use codis_bed::process::Signal;
 use codis_bed::product::{Bed, Dashboard, Product, free_port, neighbour, redis_call};
 use codis_bed::product::{until, until_leads};
+use codis_core::api::Code;
 use codis_core::api::Status;
-use codis_core::findings::Code;
 
 use super::operator::{attempt, follow_finding, refused, run, shown, until_writes};
 use crate::mock_dashboard::MockDashboard;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use codis_core::api::Code;
 use codis_core::api::Finding;
-use codis_core::findings::Code;
 use serde::{Deserialize, Serialize};
 
 use super::verdict::Facts;

@@ -4,11 +4,11 @@ use codis_core::api::slots_digest;
 use codis_core::lease::FenceVerdict;
 use codis_core::stamp::Stamp;
 use codis_core::time::Time;
-use codis_topom::adopt::Seen;
 use codis_topom::dashboard::{self, Input, ProxyAnswer, ProxyFailure, Reading, ServerReport};
-use codis_topom::inquiry::{Follows, ServerInfo, ServerState};
-use codis_topom::mover::Outcome;
-use codis_topom::pulse::CallResult;
+use codis_topom::groups::inquiry::{Follows, ServerInfo, ServerState};
+use codis_topom::proxies::pulse::CallResult;
+use codis_topom::sentinels::adopt::Seen;
+use codis_topom::slots::mover::Outcome;
 
 use super::routes::Kind;
 use super::{Process, record_of};

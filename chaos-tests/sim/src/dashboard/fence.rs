@@ -6,8 +6,8 @@ use std::time::Duration;
 use codis_core::paths::monitor_name;
 use codis_core::time::Time;
 use codis_topom::dashboard::{self, Call, Input};
-use codis_topom::orders::{self, Clearance, Order, Reply, Report};
-use codis_topom::watchlist::Fields;
+use codis_topom::sentinels::watchlist::Fields;
+use codis_topom::servers::orders::{self, Clearance, Order, Reply, Report};
 
 use super::Process;
 use super::routes::{Kind, Route};

@@ -1,11 +1,11 @@
-//! Relaxes and restores `appendfsync`, as [`codis_topom::fsync`] decides.
+//! Relaxes and restores `appendfsync`, as [`codis_topom::servers::fsync`] decides.
 
 use std::time::Duration;
 
 use codis_core::fsync::{ALWAYS, RELAXED, Shown};
 use codis_core::time::Time;
 use codis_core::write_ack::WriteAck;
-use codis_topom::fsync::{self, goal};
+use codis_topom::servers::fsync::{self, goal};
 
 use super::Process;
 use super::routes::{Kind, Route};

@@ -24,12 +24,12 @@ use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 use codis_topom::Dashboard;
 use codis_topom::dashboard::{self, Audit, Decide, Effect, Request, Said, Task};
-use codis_topom::inquiry::Silent;
+use codis_topom::groups::inquiry::Silent;
 use codis_topom::leader;
-use codis_topom::mover::Limits;
+use codis_topom::placement::spares::Policy;
 use codis_topom::recover::{self, Evidence};
-use codis_topom::spares::Policy;
-use codis_topom::watchlist::{Fields, Leasing, Options};
+use codis_topom::sentinels::watchlist::{Fields, Leasing, Options};
+use codis_topom::slots::mover::Limits;
 
 use self::lock::Lock;
 use self::routes::{Route, Routes, Work};

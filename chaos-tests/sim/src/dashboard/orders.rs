@@ -10,8 +10,8 @@ use codis_core::table::{Layout, Revision};
 use codis_core::time::Time;
 use codis_topom::Change;
 use codis_topom::dashboard::{self, Call, Input, ProxyAnswer, ProxyCall, Query, SentinelCall, Way};
-use codis_topom::inquiry::{Follows, ServerInfo, ServerState};
-use codis_topom::mover::{Outcome, SlotCopy};
+use codis_topom::groups::inquiry::{Follows, ServerInfo, ServerState};
+use codis_topom::slots::mover::{Outcome, SlotCopy};
 
 use super::routes::{Kind, Route, Work};
 use super::store::{Batch, Loader, Step};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use codis_core::paths::monitored_group;
 use codis_core::time::Time;
-use codis_topom::admission::total_keys;
 use codis_topom::dashboard::{Input, Reading};
-use codis_topom::spares::{self, Poll, Polls};
+use codis_topom::groups::admission::total_keys;
+use codis_topom::placement::spares::{self, Poll, Polls};
 
 use super::Process;
 use super::routes::Route;

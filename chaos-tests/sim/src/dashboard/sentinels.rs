@@ -11,10 +11,11 @@ use codis_core::paths::monitor_name;
 use codis_core::records::GroupIdentity;
 use codis_core::stamp::Stamp;
 use codis_core::time::Time;
-use codis_topom::aliases::Aliases;
+use codis_topom::Cluster;
 use codis_topom::dashboard::{self, GroupReport, Input, Reading, SentinelCall, SyncStatus, View};
-use codis_topom::watchlist::{Fields, Options, Order, Wanted, Watchlist, stamps};
-use codis_topom::{Cluster, sites};
+use codis_topom::placement::sites;
+use codis_topom::records::aliases::Aliases;
+use codis_topom::sentinels::watchlist::{Fields, Options, Order, Wanted, Watchlist, stamps};
 
 use super::Process;
 use super::routes::{Kind, Route};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use codis_core::paths::monitor_name;
-use codis_topom::mover::Limits;
+use codis_topom::slots::mover::Limits;
 
 use super::{Group, PRODUCT, Plan, ZoneOrder};
 use crate::fault::{self, Fault};

@@ -7,7 +7,7 @@ use codis_core::addr::Addr;
 use codis_core::model::{Group, GroupServer, Sentinel, SlotMapping};
 use codis_core::records::Fence;
 use codis_topom::Change;
-use codis_topom::watchlist::Options;
+use codis_topom::sentinels::watchlist::Options;
 
 use super::jobs::Task;
 use super::letters::Letter;

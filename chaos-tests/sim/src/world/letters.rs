@@ -16,7 +16,7 @@ use codis_core::topology::Topology;
 use codis_sentinel_proto::Machine;
 use codis_sentinel_proto::settings::MasterSettings;
 use codis_topom::dashboard::Said;
-use codis_topom::watchlist::Fields;
+use codis_topom::sentinels::watchlist::Fields;
 
 use super::monitors::show_witness;
 use super::proxies::Arrival;

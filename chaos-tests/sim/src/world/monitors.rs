@@ -10,7 +10,7 @@ use codis_core::time::Time;
 use codis_sentinel_proto::Machine;
 use codis_sentinel_proto::settings::MasterSettings;
 use codis_sentinel_proto::view::{InstanceView, ReplicaView, WitnessView};
-use codis_topom::watchlist::{Fields, Order};
+use codis_topom::sentinels::watchlist::{Fields, Order};
 
 use super::letters::Letter;
 use super::{World, log};

@@ -6,8 +6,9 @@ use std::time::Duration;
 use codis_core::copy::Unconfirmed;
 use codis_core::model::{ActionState, SlotMapping};
 use codis_topom::dashboard::Decide;
-use codis_topom::mover::Progress;
-use codis_topom::{Cluster, edit, form};
+use codis_topom::proxies::form;
+use codis_topom::slots::mover::Progress;
+use codis_topom::{Cluster, edit};
 
 use super::{Member, World, log};
 use crate::check::Rule;

@@ -9,7 +9,7 @@ use codis_core::write_ack::WriteAck;
 use codis_topom::Cluster;
 use codis_topom::dashboard::{Confirmation, Decide, Trust};
 use codis_topom::recover::{Attempt, Decision, Evidence, ProxyEvidence, SentinelEvidence};
-use codis_topom::watchlist::stamps;
+use codis_topom::sentinels::watchlist::stamps;
 
 use super::{World, log};
 use crate::dashboard::{Input, record_of};

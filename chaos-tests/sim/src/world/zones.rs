@@ -12,8 +12,8 @@ use codis_core::addr::Addr;
 use codis_core::placement::Placement;
 use codis_core::sites::Role;
 use codis_core::time::Time;
-use codis_topom::sites::{Roles, Survey};
-use codis_topom::spares::Polls;
+use codis_topom::placement::sites::{Roles, Survey};
+use codis_topom::placement::spares::Polls;
 use codis_topom::{Change, Cluster};
 
 use super::{Happening, World, log};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use codis_core::addr::Addr;
 use codis_runtime::peer::{Error, Login, Peer};
-use codis_topom::mover::{Command, Outcome};
+use codis_topom::slots::mover::{Command, Outcome};
 use redis::Cmd;
 
 use crate::base::config::{MigrationMethod, Settings};

@@ -9,8 +9,8 @@ use codis_core::write_ack::WriteAck;
 use codis_runtime::http::ClientError;
 use codis_runtime::tls::{self, Mode};
 use codis_topom::dashboard::{ProxyAnswer, ProxyCall, ProxyFailure, ProxyFigures};
-use codis_topom::pulse::CallResult;
-use codis_topom::write_ack;
+use codis_topom::proxies::pulse::CallResult;
+use codis_topom::sentinels::write_ack;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::api::SentinelStats;
 use codis_core::paths::monitor_name;
+use codis_topom::Cluster;
 use codis_topom::dashboard::{GroupReport, Query, Readiness, Reading};
-use codis_topom::forget::following;
-use codis_topom::{Cluster, adopt};
+use codis_topom::sentinels::adopt;
+use codis_topom::sentinels::forget::following;
 use futures_util::future::join_all;
 
 use crate::operations::maintenance;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::api::{Blocked, Finding, Problem, ServerStats, SpareStatus, WriteAckSection};
-use codis_core::findings::LostWrites;
 use codis_core::model::Group;
 use codis_core::write_ack::WriteAck;
+use codis_findings::LostWrites;
 use codis_topom::Cluster;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;

@@ -16,7 +16,7 @@ use codis_runtime::shutdown::Shutdown;
 use codis_topom::Records;
 use codis_topom::dashboard::{Input, Trust};
 use codis_topom::leader::{Effect, LockOutcome};
-use codis_topom::replication::Replication;
+use codis_topom::servers::replication::Replication;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -1,13 +1,13 @@
-//! Asks a server what it is before it joins a group. [`codis_topom::admission`] judges it.
+//! Asks a server what it is before it joins a group. [`codis_topom::groups::admission`] judges it.
 
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::findings::is_tls_failure;
 use codis_core::identity::{Binding, INFO_FIELD, ServerId, Shown};
 use codis_core::model::Group;
+use codis_core::probes::is_tls_failure;
 use codis_runtime::peer::{self, Error, Fields, Login, Peer, master_of};
-use codis_topom::admission::{Finding, Keys, Probe, judge_info, kind, total_keys};
+use codis_topom::groups::admission::{Finding, Keys, Probe, judge_info, kind, total_keys};
 
 use crate::base::failure::Failure;
 use crate::peers::identities;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_runtime::peer::{Error, Fields, Peer, master_of};
-use codis_topom::inquiry::{Follows, ServerInfo, ServerState};
+use codis_topom::groups::inquiry::{Follows, ServerInfo, ServerState};
 use tokio::time::Instant;
 
 use crate::peers::servers::{ANSWER_MAX, info, knock};

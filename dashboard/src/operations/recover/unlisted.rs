@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_runtime::sentinels;
-use codis_topom::watchlist;
+use codis_topom::sentinels::watchlist;
 use futures_util::future::join_all;
 
 use crate::peers::servers::ANSWER_MAX;
@@ -29,7 +29,7 @@ pub(crate) async fn watch(context: Arc<Context>) {
         context.polls.notes().unlisted_proxies = unlisted;
         let ask = async |addr: &str| monitors(&context, addr).await.then(|| addr.to_owned());
         let running = join_all(cluster.placement().removed_sentinels().map(ask)).await;
-        context.polls.notes().probes.removed_sentinels = running.into_iter().flatten().collect();
+        context.polls.notes().removed_sentinels = running.into_iter().flatten().collect();
     }
 }
 

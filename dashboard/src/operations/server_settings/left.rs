@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use codis_core::findings::SettingDiffers;
 use codis_core::fsync::{SETTING, Shown};
 use codis_core::server_settings::{Values, parameter, reported};
+use codis_findings::SettingDiffers;
 use codis_topom::Cluster;
-use codis_topom::replication::is_temporary;
-use codis_topom::server_settings as rules;
+use codis_topom::servers::replication::is_temporary;
+use codis_topom::servers::settings as rules;
 
 use super::Group;
 use crate::peers::identities::setting;

@@ -1,4 +1,4 @@
-//! The dashboard's side of the order fence. [`codis_topom::orders`] decides.
+//! The dashboard's side of the order fence. [`codis_topom::servers::orders`] decides.
 //!
 //! A [`Peer`] never reconnects, and closes its connection when it is dropped. So an order on the
 //! connection from [`open`] runs before the next leader reads the server's state, or never.
@@ -10,7 +10,9 @@ use codis_core::orders::{MARK, Promise, Refusal};
 use codis_core::paths::monitor_name;
 use codis_runtime::peer::{Connection, Error, Fields, Peer, is_state};
 use codis_runtime::sentinels;
-use codis_topom::orders::{Clearance, Objection, Order, Reply, Report, clear, guarded_group};
+use codis_topom::servers::orders::{
+    Clearance, Objection, Order, Reply, Report, clear, guarded_group,
+};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use redis::cmd;

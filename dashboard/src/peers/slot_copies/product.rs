@@ -9,7 +9,7 @@ use codis_core::model::ActionState;
 use codis_core::pins::Pins;
 use codis_core::sites::Skip;
 use codis_core::slot::SlotId;
-use codis_topom::sites::{self, PRICE_OF_SKIP};
+use codis_topom::placement::sites::{self, PRICE_OF_SKIP};
 use codis_transfer::{Copying, Limits, Obstacle, Product, Witness};
 
 use super::stops::Stops;

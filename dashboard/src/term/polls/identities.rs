@@ -1,7 +1,7 @@
 //! What the polls show about identities.
 
-use codis_core::findings::Unbound;
 use codis_core::identity::{INFO_FIELD, Shown};
+use codis_findings::Unbound;
 
 use super::{Polls, held};
 

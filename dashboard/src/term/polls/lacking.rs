@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use codis_topom::Cluster;
-use codis_topom::write_ack::ServerKind;
+use codis_topom::sentinels::write_ack::ServerKind;
 
 use super::{Polls, held};
 

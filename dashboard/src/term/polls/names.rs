@@ -1,5 +1,5 @@
 //! By which other addresses sentinels and replicas know the servers on record; see
-//! [`codis_topom::aliases`].
+//! [`codis_topom::records::aliases`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -8,7 +8,7 @@ use codis_core::addr::Addr;
 use codis_core::api::{MasterFields, SentinelStats, ServerStats};
 use codis_core::time::Time;
 use codis_runtime::peer::{Fields, Info};
-use codis_topom::aliases::{Aliases, Listed};
+use codis_topom::records::aliases::{Aliases, Listed};
 use tokio::time::Instant;
 
 use super::{Polls, held};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use codis_core::findings::SettingDiffers;
 use codis_core::time::Time;
-use codis_topom::replication::{Reading, Replication, Silence};
+use codis_findings::SettingDiffers;
+use codis_topom::servers::replication::{Reading, Replication, Silence};
 use tokio::time::Instant;
 
 use super::aged::Failure;

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::api::SENTINEL_ID;
 use codis_core::api::{MasterFields, Stats, USAGE_FIELD};
-use codis_core::findings::{Probes, SENTINEL_ID};
 use codis_core::probes::{FIELD, Failure};
+use codis_findings::Facts;
 
 use super::{Polls, held};
 
@@ -46,13 +47,13 @@ impl Polls {
     }
 
     /// Adds the reports of the programs that answer.
-    pub(crate) fn add_failed_probes(&self, stats: &Stats, dashboards: &[String], to: &mut Probes) {
+    pub(crate) fn add_failed_probes(&self, stats: &Stats, to: &mut Facts<'_>) {
         let answering = stats.proxy.models.iter().filter(|proxy| {
             let poll = stats.proxy.stats.get(&proxy.token);
             // A proxy of Codis 3.2 has no traffic.
             poll.is_some_and(|poll| poll.stats.as_ref().is_some_and(|it| it.traffic.is_some()))
         });
-        let senders = BTreeSet::from_iter(answering.map(|it| &it.admin_addr).chain(dashboards));
+        let senders = BTreeSet::from_iter(answering.map(|it| &it.admin_addr).chain(to.dashboards));
         let mut reports = BTreeMap::new();
         {
             let mut stored = held(&self.failed_probes);

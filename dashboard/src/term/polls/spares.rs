@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use codis_core::addr::Addr;
 use codis_core::applies::modules;
-use codis_core::findings::CoordinatorMember;
+use codis_findings::CoordinatorMember;
 use codis_runtime::peer::Info;
-use codis_topom::spares::{Poll, Server};
+use codis_topom::placement::spares::{Poll, Server};
 
 use super::aged::{FRESH_MAX, Failure, Outcome};
 use super::{Polls, held};

@@ -1,5 +1,5 @@
 //! Checks whether this dashboard could replace a leader in a standby zone.
-//! [`codis_topom::succession`] decides.
+//! [`codis_topom::placement::succession`] decides.
 
 use std::collections::BTreeSet;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use codis_core::time::Time;
 use codis_runtime::probes::Target;
 use codis_runtime::timers;
-use codis_topom::succession::{Fitness, PROVEN_AFTER, is_better_placed, masters};
+use codis_topom::placement::succession::{Fitness, PROVEN_AFTER, is_better_placed, masters};
 use futures_util::stream::{self, StreamExt as _};
 use tokio::time::timeout;
 

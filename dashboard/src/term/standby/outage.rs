@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::response::{IntoResponse as _, Response};
 use codis_coordinator::Member;
-use codis_core::findings::CoordinatorOutage;
+use codis_findings::CoordinatorOutage;
 use futures_util::future::join_all;
 use tokio::net::TcpStream;
 use tokio::sync::watch;

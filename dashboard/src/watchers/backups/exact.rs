@@ -6,8 +6,8 @@ use std::time::Duration;
 use codis_core::api::{CutPause, CutQuery, PROXY_IS_LOST, TakenCut};
 use codis_core::model::Proxy;
 use codis_runtime::http::ClientError;
-use codis_topom::cut::first_missing;
-use codis_topom::inquiry::ServerState;
+use codis_topom::groups::inquiry::ServerState;
+use codis_topom::slots::cut::first_missing;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 

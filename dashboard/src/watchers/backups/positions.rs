@@ -1,4 +1,4 @@
-//! Reads the position of each group. [`codis_topom::cut`] decides whether they make a cut.
+//! Reads the position of each group. [`codis_topom::slots::cut`] decides whether they make a cut.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use codis_core::copy::Report;
 use codis_core::model::Group;
 use codis_runtime::peer::Fields;
 use codis_topom::Cluster;
-use codis_topom::confirm::Unconfirmed;
-use codis_topom::cut::{self, NoCut};
+use codis_topom::sentinels::confirm::Unconfirmed;
+use codis_topom::slots::cut::{self, NoCut};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 

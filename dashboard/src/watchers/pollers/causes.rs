@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use codis_core::findings::{SKIPPED_COMMANDS, SLOW_COMMAND};
 use codis_core::paths::monitor_name;
+use codis_findings::{SKIPPED_COMMANDS, SLOW_COMMAND};
 use codis_runtime::peer::{Error, Info, Peer};
 use redis::{FromRedisValue, Value, cmd};
 

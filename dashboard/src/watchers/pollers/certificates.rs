@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::api::Certificate;
-use codis_core::findings::CheckedCertificate;
+use codis_findings::CheckedCertificate;
 use codis_runtime::http::ClientError;
 use codis_runtime::tls;
 use futures_util::stream::{self, StreamExt as _};

@@ -1,6 +1,6 @@
 //! Asks servers whether they have the commands that a promotion takes, and those of Codis 3.2.
 
-use codis_topom::write_ack::ServerKind;
+use codis_topom::sentinels::write_ack::ServerKind;
 use redis::Value;
 
 use super::ANSWER_MAX;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::host_of;
-use codis_core::findings::CoordinatorMember;
+use codis_findings::CoordinatorMember;
 use tokio::time::{Instant, sleep};
 
 use crate::term::context::Context;

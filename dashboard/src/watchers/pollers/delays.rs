@@ -1,4 +1,4 @@
-//! Times small requests to one process. [`codis_topom::slowness`] judges them.
+//! Times small requests to one process. [`codis_topom::servers::slowness`] judges them.
 
 use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use codis_runtime::beat;
 use codis_runtime::peer::{Connection, Login};
 use codis_runtime::tls::{self, Stream};
 use codis_runtime::unsafe_tcp;
-use codis_topom::slowness::{CALM_PAUSE, Slowness};
+use codis_topom::servers::slowness::{CALM_PAUSE, Slowness};
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};

@@ -34,12 +34,7 @@ impl<'a> KernelProbe<'a> {
         sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_EVERY).ok()?;
         sockopt::set_tcp_keepcnt(&stream, KEEPALIVES_LOST_MAX).ok()?;
         sockopt::set_socket_keepalive(&stream, true).ok()?;
-        context
-            .polls
-            .notes()
-            .probes
-            .listening
-            .insert(addr.to_owned());
+        context.polls.notes().listening.insert(addr.to_owned());
         Some(Self {
             context,
             addr,
@@ -55,11 +50,6 @@ impl<'a> KernelProbe<'a> {
 
 impl Drop for KernelProbe<'_> {
     fn drop(&mut self) {
-        self.context
-            .polls
-            .notes()
-            .probes
-            .listening
-            .remove(self.addr);
+        self.context.polls.notes().listening.remove(self.addr);
     }
 }

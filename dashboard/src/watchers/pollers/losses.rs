@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use codis_core::failovers::Failover;
-use codis_core::findings::{LOSS_SHOWN_FOR, LostWrites};
 use codis_core::paths::monitored_group;
+use codis_findings::{LOSS_SHOWN_FOR, LostWrites};
 use codis_runtime::beat;
 
 use crate::term::context::Context;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use codis_core::findings::{CheckedCertificate, ServerFiles};
 use codis_core::probes::{Fault, RELOAD_ERROR_FIELD};
+use codis_findings::{CheckedCertificate, ServerFiles};
 use codis_runtime::http::percent_decoded;
 use codis_runtime::peer::Connection;
 use codis_runtime::probes::{Prober, Target};
@@ -41,10 +41,7 @@ fn forget_others(context: &Context, known: &BTreeSet<String>) -> BTreeSet<String
     let (notes, now) = (&mut *context.polls.notes(), unixtime());
     notes.unfenced.retain(|addr, _| known.contains(addr));
     notes.certificates.retain(|addr, _| known.contains(addr));
-    notes
-        .probes
-        .server_files
-        .retain(|addr, _| known.contains(addr));
+    notes.server_files.retain(|addr, _| known.contains(addr));
     let failing = notes
         .certificates
         .values()
@@ -105,12 +102,7 @@ async fn check_server(
     files.cert = setting(server, "tls-cert-file").await.unwrap_or_default();
     files.key = setting(server, "tls-key-file").await.unwrap_or_default();
     let addr = checked.holder.clone();
-    context
-        .polls
-        .notes()
-        .probes
-        .server_files
-        .insert(addr, files);
+    context.polls.notes().server_files.insert(addr, files);
 
     // The servers of a group usually have the same rule for clients.
     if let Some(usage) = server.stream().peer_missing_client_usage()

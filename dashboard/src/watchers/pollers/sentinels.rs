@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use codis_core::api::SENTINEL_ID;
 use codis_core::api::{MasterFields, SentinelMonitored, SentinelStats};
-use codis_core::findings::SENTINEL_ID;
 use codis_core::voters::UNREACHED_FIELD;
 use codis_topom::dashboard::Witness;
-use codis_topom::watchlist::{self, stamps};
+use codis_topom::sentinels::watchlist::{self, stamps};
 use futures_util::future::try_join;
 
 use super::ANSWER_MAX;

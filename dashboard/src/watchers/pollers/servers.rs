@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::api::{EVICTION_FIELD, Limited, WRITERS_FIELD};
-use codis_core::findings::DISK_IS_FULL;
 use codis_core::sickness;
+use codis_core::sickness::DISK_IS_FULL;
 use codis_core::time::Time;
-use codis_topom::writers::Writers;
+use codis_topom::servers::writers::Writers;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 

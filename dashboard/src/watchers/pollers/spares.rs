@@ -7,7 +7,7 @@ use codis_core::api::{Limited, Usage};
 use codis_core::buffers::Report;
 use codis_core::identity::Binding;
 use codis_runtime::peer::{self, Error, Peer};
-use codis_topom::spares::{Room, Server};
+use codis_topom::placement::spares::{Room, Server};
 use redis::cmd;
 use tokio::time::{sleep, timeout};
 

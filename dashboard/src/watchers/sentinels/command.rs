@@ -1,6 +1,6 @@
 //! Translates the orders of a watchlist to `SENTINEL` commands.
 
-use codis_topom::watchlist::Order;
+use codis_topom::sentinels::watchlist::Order;
 use redis::Cmd;
 
 /// Returns the command for an order, or `None` if the order needs several.

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::findings::SENTINEL_ID;
+use codis_core::api::SENTINEL_ID;
 use codis_core::model::Proxy;
 use codis_core::time::Time;
 use codis_topom::dashboard::{PUSH_MAX, Task, View};
-use codis_topom::{Cluster, edit, watchlist};
+use codis_topom::sentinels::watchlist;
+use codis_topom::{Cluster, edit};
 use futures_util::future::join_all;
 
 use super::ensure::{self, SentinelSync};

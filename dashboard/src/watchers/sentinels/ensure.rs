@@ -1,13 +1,17 @@
 //! Syncs one sentinel with the records: reads its monitors, compares them by
-//! [`codis_topom::watchlist`], and sends the commands that correct them.
+//! [`codis_topom::sentinels::watchlist`], and sends the commands that correct them.
 
 use std::collections::BTreeMap;
 
 use codis_core::release::Release;
 use codis_core::time::Time;
+use codis_topom::Cluster;
 use codis_topom::dashboard::{Input, Task};
-use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist, stamps};
-use codis_topom::{Cluster, sites, write_ack};
+use codis_topom::placement::sites;
+use codis_topom::sentinels::watchlist::{
+    self, Leasing, Options, Order, Plan, Wanted, Watchlist, stamps,
+};
+use codis_topom::sentinels::write_ack;
 use redis::Value;
 
 use super::command::command;

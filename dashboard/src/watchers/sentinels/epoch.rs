@@ -9,7 +9,7 @@
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::paths;
-use codis_topom::watchlist::Order;
+use codis_topom::sentinels::watchlist::Order;
 use redis::Value;
 
 use super::command::command;

@@ -11,7 +11,7 @@ use codis_core::api::SentinelStats;
 use codis_core::time::Time;
 use codis_runtime::peer::Error;
 use codis_topom::dashboard::{Input, Reading, SyncStatus};
-use codis_topom::watchlist::Wanted;
+use codis_topom::sentinels::watchlist::Wanted;
 use tokio::time::Instant;
 
 use super::ensure::SentinelSync;

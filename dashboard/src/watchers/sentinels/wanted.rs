@@ -9,8 +9,8 @@ use codis_core::model::Group;
 use codis_core::paths;
 use codis_runtime::peer::Error;
 use codis_topom::Cluster;
-use codis_topom::server_settings;
-use codis_topom::watchlist::{ROSTER, Wanted};
+use codis_topom::sentinels::watchlist::{ROSTER, Wanted};
+use codis_topom::servers::settings as server_settings;
 use futures_util::future::join_all;
 
 use crate::peers::addresses::{address_for, is_loopback};

@@ -15,7 +15,9 @@ use codis_core::time::Time;
 use super::effect::{Edited, Recorded};
 use super::input::{Audit, Decide, EditError, StoreFailure, View};
 use super::records::{Caller, Ended};
-use crate::{Change, Cluster, Refusal, arrivals, edit, stamp};
+use crate::records::arrivals;
+use crate::records::stamp;
+use crate::{Change, Cluster, Refusal, edit};
 
 /// A change that is asked for.
 pub struct Asked {

@@ -7,7 +7,7 @@ use codis_core::time::Time;
 
 use super::effect::{Call, Effect};
 use super::input::{Reply, Ticket};
-use crate::forms::Wanted;
+use crate::proxies::form_cache::Wanted;
 
 /// What a call is for.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use codis_core::addr::Addr;
 use codis_core::api::{Finding, SentinelMonitored};
 use codis_core::mastership::Mastership;
 
-use crate::watchlist::Fields;
+use crate::sentinels::watchlist::Fields;
 
 /// A call to a Redis server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub enum Reading {
     /// The state of the peers before a promotion.
     Readiness(Readiness),
     /// The last polls.
-    Polls(Box<crate::spares::Polls>),
+    Polls(Box<crate::placement::spares::Polls>),
 }
 
 /// The state of a server.

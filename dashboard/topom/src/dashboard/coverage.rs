@@ -13,7 +13,7 @@ use codis_core::time::Time;
 use super::context::Context;
 use super::input::{Audit, EditError, View};
 use super::records::Caller;
-use crate::watchlist::Leasing;
+use crate::sentinels::watchlist::Leasing;
 use crate::{Change, Cluster};
 
 /// The pause after the store has refused the record.

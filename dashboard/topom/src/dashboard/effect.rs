@@ -11,7 +11,8 @@ use codis_core::table::{Layout, Revision};
 
 use super::commands::{Query, SentinelCall, ServerCall};
 use super::input::{Audit, Reply, StoreFailure, Ticket};
-use crate::{Change, Cluster, leader, mover};
+use crate::slots::mover;
+use crate::{Change, Cluster, leader};
 
 /// An effect. The shell executes effects in the order in which
 /// [`Dashboard::poll_effect`](super::Dashboard::poll_effect) returns them.

@@ -19,7 +19,7 @@ use super::calls::Purpose;
 use super::context::Context;
 use super::effect::Call;
 use super::input::Answer;
-use crate::form::vouched_epoch;
+use crate::proxies::form::vouched_epoch;
 
 /// How long a sentinel may take to answer.
 const CALL_MAX: Duration = Duration::from_millis(500);

@@ -16,7 +16,7 @@ use super::context::Context;
 use super::effect::{Call, ProxyCall};
 use super::input::{Answer, ProxyAnswer, ProxyFailure, ProxyFigures};
 use super::proxies::Waiter;
-use crate::pulse::{ACCEPT_MAX, CallResult, LATE};
+use crate::proxies::pulse::{ACCEPT_MAX, CallResult, LATE};
 
 /// How often each is asked.
 const EVERY: Duration = Duration::from_secs(1);

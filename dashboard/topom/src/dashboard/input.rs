@@ -19,14 +19,15 @@ use codis_core::topology::Topology;
 use super::commands::Reading;
 use super::trust::Testimony;
 pub use super::view::View;
-use crate::adopt::Seen;
-use crate::edit::Edit;
-use crate::inquiry::{ServerState, Silent};
+use crate::Edit;
+use crate::groups::inquiry::{ServerState, Silent};
 use crate::leader::LockOutcome;
-use crate::pins::PinChange;
-use crate::pulse::{CallResult, Liveness};
-use crate::watchlist::Leasing;
-use crate::{Cluster, Records, Refusal, mover};
+use crate::proxies::pulse::{CallResult, Liveness};
+use crate::sentinels::adopt::Seen;
+use crate::sentinels::watchlist::Leasing;
+use crate::slots::mover;
+use crate::slots::pins::PinChange;
+use crate::{Cluster, Records, Refusal};
 
 /// A decision: a function of the records that says what to change, or which rule forbids it.
 pub type Decide = Box<dyn FnOnce(&Cluster) -> Edit + Send>;

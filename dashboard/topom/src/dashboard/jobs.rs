@@ -29,8 +29,8 @@ use super::commands::{Query, Reading, SentinelCall, ServerCall, ServerReport};
 use super::effect::Call;
 use super::input::{Answer, Audit, Decide, Task};
 use crate::Cluster;
-use crate::edit::Edit;
-use crate::spares::Policy;
+use crate::Edit;
+use crate::placement::spares::Policy;
 
 pub use handover::PUSH_MAX;
 pub use sentinels::KeepInSync;

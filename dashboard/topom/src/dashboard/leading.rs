@@ -28,7 +28,7 @@ use super::syncs::Syncs;
 use super::trust::{Trust, Witnesses};
 use super::watchers::Watchers;
 use crate::Records;
-use crate::spares::Policy;
+use crate::placement::spares::Policy;
 
 /// A step has fewer rounds than this, or it runs in a circle.
 const ROUNDS_MAX: usize = 10_000;

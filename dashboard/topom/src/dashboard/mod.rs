@@ -57,10 +57,11 @@ use codis_core::stamp::ProductId;
 use codis_core::time::Time;
 use codis_core::write_ack::WriteAck;
 
+use crate::Records;
 use crate::leader::{self, Leader};
-use crate::mover::Limits;
-use crate::spares::Policy;
-use crate::{Records, succession};
+use crate::placement::spares::Policy;
+use crate::placement::succession;
+use crate::slots::mover::Limits;
 use calls::Calls;
 use leading::Leading;
 

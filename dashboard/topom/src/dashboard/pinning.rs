@@ -18,7 +18,7 @@ use super::fences::Fences;
 use super::input::{Answer, Audit, EditError, Reply, Ticket, View};
 use super::proxies::{Over, Waiter};
 use super::records::Caller;
-use crate::pins::{PinChange, Place};
+use crate::slots::pins::{PinChange, Place};
 use crate::{Change, Cluster, Refusal};
 
 /// How long the masters and proxies may take for a check.

@@ -13,8 +13,8 @@ use super::effect::{Call, Effect as Order, Figure};
 use super::input::{Answer, Audit, EditError, Reply, Ticket, View};
 use super::proxies::{Over, Waiter};
 use super::records::Caller;
-use crate::inquiry::{self, Inquiry, ServerState, Silent};
-use crate::promote::{Effect, Failure, Input, Promotion};
+use crate::groups::inquiry::{self, Inquiry, ServerState, Silent};
+use crate::groups::promote::{Effect, Failure, Input, Promotion};
 use crate::{Cluster, Refusal};
 
 /// How long a server may take to answer what it is.

@@ -16,10 +16,10 @@ use codis_core::time::Time;
 use super::calls::{Calls, Purpose, RowCall};
 use super::effect::{Call, ProxyCall};
 use super::input::{Answer, ProxyAnswer, ProxyFigures, View};
-use crate::form::{self, Viewer};
-use crate::forms::{Forms, Wanted};
-use crate::pulse::{CallResult, Liveness, Pulse};
-use crate::row::{Effect, Row, Status};
+use crate::proxies::form::{self, Viewer};
+use crate::proxies::form_cache::{Forms, Wanted};
+use crate::proxies::pulse::{CallResult, Liveness, Pulse};
+use crate::proxies::row::{Effect, Row, Status};
 
 use waits::Wait;
 pub use waits::{Over, Waiter};

@@ -21,7 +21,7 @@ use super::calls::{Calls, Purpose};
 use super::effect::{Call, Effect};
 use super::fences::Held;
 use super::input::{Answer, Audit, Decide, EditError, StoreFailure, Ticket, View};
-use crate::edit::Edit;
+use crate::Edit;
 use crate::{Change, Cluster, Records};
 
 /// How long one commit or one reading of all records may take.

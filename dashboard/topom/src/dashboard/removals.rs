@@ -17,8 +17,9 @@ use super::context::Context;
 use super::effect::{Call, ProxyCall};
 use super::input::{Answer, Audit, EditError, Reply, Ticket, View};
 use super::records::Caller;
-use crate::edit::{self, Edit};
-use crate::pulse::CallResult;
+use crate::Edit;
+use crate::edit::{self};
+use crate::proxies::pulse::CallResult;
 use crate::{Cluster, Refusal};
 
 /// How long the proxy may take to answer.

@@ -13,7 +13,7 @@ use super::jobs::{self, CALL_MAX, Claim, Job, KeepInSync, Outcome, Results, Scop
 use super::proxies::Waiter;
 use super::records::Caller;
 use crate::Refusal;
-use crate::spares::Policy;
+use crate::placement::spares::Policy;
 
 /// Who receives the outcome of a job.
 enum Parent {

@@ -1,5 +1,5 @@
 //! What the sentinels say about the masters: [`codis_core::belief`] decides what to believe of it,
-//! [`adopt`](crate::adopt) whether that is news, and what is news is stored.
+//! [`adopt`](crate::sentinels::adopt) whether that is news, and what is news is stored.
 
 mod conflicts;
 mod opening;
@@ -20,7 +20,7 @@ use super::effect::{Effect, Figure};
 use super::input::{Answer, Audit, EditError, Said, Ticket, View};
 use super::records::Caller;
 use crate::Cluster;
-use crate::adopt::{self, Verdict};
+use crate::sentinels::adopt::{self, Verdict};
 use conflicts::Conflicts;
 use opening::Opening;
 use reasons::Reasons;

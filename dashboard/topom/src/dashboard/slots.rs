@@ -1,4 +1,4 @@
-//! Migrations: executes what the [`mover`](crate::mover) decides. Each slot has its own effect, so
+//! Migrations: executes what the [`mover`](crate::slots::mover) decides. Each slot has its own effect, so
 //! no slot waits for another.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use super::records::Caller;
 use super::sweeps::{SWEEP_MAX, Sweeps};
 use super::trust::Witnesses;
 use crate::Cluster;
-use crate::mover::{Act, Effect, Limits, Mover, Outcome, Progress, Step};
+use crate::slots::mover::{Act, Effect, Limits, Mover, Outcome, Progress, Step};
 
 /// How long proxies may take to hold a slot. After that the slot serves as before, and it is tried
 /// again later: clients wait for as long as this, not for the slowest proxy.

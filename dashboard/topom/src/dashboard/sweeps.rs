@@ -16,7 +16,7 @@ use super::effect::Call;
 use super::input::{Answer, Audit, View};
 use super::proxies::{Over, Waiter};
 use super::trust::Witnesses;
-use crate::mover::Act;
+use crate::slots::mover::Act;
 
 /// How long a sweep waits for the sentinels' answers before it is reported, and retried.
 const PROOF_MAX: Duration = Duration::from_secs(5);

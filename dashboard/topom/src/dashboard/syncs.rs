@@ -11,7 +11,7 @@ use super::effect::Call;
 use super::input::{Answer, Audit, EditError, View};
 use super::records::Caller;
 use crate::Cluster;
-use crate::sync::{Effect, SyncQueue};
+use crate::groups::sync::{Effect, SyncQueue};
 
 /// How long a server may take to carry out the order; its config file is written within.
 const ORDER_MAX: Duration = Duration::from_secs(10);

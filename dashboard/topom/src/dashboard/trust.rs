@@ -19,7 +19,7 @@ use super::context::Context;
 use super::effect::{Call, ProxyCall};
 use super::input::{Answer, ProxyAnswer};
 use crate::Cluster;
-use crate::stamp::{self, is_majority};
+use crate::records::stamp::{self, is_majority};
 
 /// How long a term waits for witnesses that do not answer.
 const CHECK_MAX: Duration = Duration::from_millis(1500);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use codis_core::records::Term;
 use codis_core::table::{Layout, Revision};
 
-use crate::{Cluster, form};
+use crate::Cluster;
+use crate::proxies::form;
 
 /// A snapshot of the records at one revision.
 #[derive(Clone, Debug)]

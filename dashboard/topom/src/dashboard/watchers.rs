@@ -19,7 +19,7 @@ use super::calls::Purpose;
 use super::context::Context;
 use super::effect::{Call, ProxyCall};
 use super::input::{Answer, Audit, SyncStatus, View};
-use crate::pulse::CallResult;
+use crate::proxies::pulse::CallResult;
 use crate::{Cluster, edit};
 
 /// How long a proxy may take to answer.

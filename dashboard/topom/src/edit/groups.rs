@@ -43,7 +43,7 @@ pub fn remove_group(cluster: &Cluster, id: u32) -> Edit {
     Ok([Change::DeleteGroup(id)]
         .into_iter()
         .chain(forgotten)
-        .chain(crate::server_settings::forget_group(cluster, id))
+        .chain(crate::servers::settings::forget_group(cluster, id))
         .collect())
 }
 

@@ -45,10 +45,7 @@ pub(crate) use syncs::{server, with_action};
 
 use codis_core::model::{ActionState, Group};
 
-use crate::{Change, Cluster, Refusal};
-
-/// The result of an edit: the changes to store, or a refusal.
-pub type Edit = Result<Vec<Change>, Refusal>;
+use crate::{Change, Cluster, Edit, Refusal};
 
 /// Returns the group, unless a promotion is in progress in it.
 fn group_unless_promoting(cluster: &Cluster, id: u32) -> Result<&Group, Refusal> {

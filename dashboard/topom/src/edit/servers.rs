@@ -5,8 +5,9 @@ use codis_core::model::{ActionState, Group, GroupServer};
 use codis_core::records::GroupTopology;
 
 use super::{Edit, group_unless_promoting, sentinels_out_of_sync};
-use crate::cluster::place_of;
-use crate::{Change, Cluster, Refusal, identities};
+use crate::records::cluster::place_of;
+use crate::servers::identities;
+use crate::{Change, Cluster, Refusal};
 
 /// Runs the checks that do not need to contact the server.
 pub fn check_add_server(cluster: &Cluster, id: u32, addr: &str) -> Result<(), Refusal> {

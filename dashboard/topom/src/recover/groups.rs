@@ -10,7 +10,7 @@ use codis_core::model::{Group, GroupServer};
 use codis_core::records::GroupTopology;
 
 use super::{Evidence, SentinelEvidence, list};
-use crate::watchlist::{Fields, ROSTER};
+use crate::sentinels::watchlist::{Fields, ROSTER};
 use crate::{Change, Cluster};
 
 /// One group.

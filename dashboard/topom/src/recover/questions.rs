@@ -7,7 +7,7 @@ use codis_core::model::SlotMapping;
 
 use super::{Evidence, slots};
 use crate::Cluster;
-use crate::holders::Holders;
+use crate::records::holders::Holders;
 
 /// Why the only group with keys of a slot may not be its owner.
 #[derive(Clone, Copy, PartialEq, Eq)]

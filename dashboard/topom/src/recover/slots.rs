@@ -10,7 +10,7 @@ use codis_core::slot::SlotId;
 
 use super::groups::Found;
 use super::{Evidence, ProxyEvidence, questions};
-use crate::holders::Holders;
+use crate::records::holders::Holders;
 use crate::{Change, Cluster};
 
 /// Returns true if a migration holds the requests of a slot.

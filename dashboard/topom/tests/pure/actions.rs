@@ -17,7 +17,7 @@ fn put(cluster: &mut Cluster, id: u16, group_id: u32, state: ActionState, target
     }));
 }
 
-fn change(cluster: &mut Cluster, decide: impl FnOnce(&Cluster) -> edit::Edit) {
+fn change(cluster: &mut Cluster, decide: impl FnOnce(&Cluster) -> crate::Edit) {
     let edit = decide(cluster);
     apply(cluster, edit);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use codis_core::epoch::Epoch;
 use codis_core::mastership::Mastership;
 use codis_core::model::{ActionState, Group, Promoting, Sentinel};
-use codis_topom::adopt::{self, Seen, Verdict};
+use codis_topom::sentinels::adopt::{self, Seen, Verdict};
 use codis_topom::{Change, Records};
 use proptest::prelude::*;
 

@@ -13,13 +13,13 @@ use std::time::Duration;
 use codis_core::epoch::Epoch;
 use codis_core::model::{Group, GroupServer, Proxy};
 use codis_core::time::Time;
+use codis_topom::Edit;
 use codis_topom::dashboard::{
     Answer, Audit, Call, Effect, Input, ProxyAnswer, ProxyCall, ProxyFigures, Reply, Request,
     Settings,
 };
-use codis_topom::edit::Edit;
 use codis_topom::leader::LockOutcome;
-use codis_topom::mover::Limits;
+use codis_topom::slots::mover::Limits;
 use codis_topom::{Cluster, Dashboard, Records};
 
 /// How long a proxy must leave a call without an answer to count as stopped.

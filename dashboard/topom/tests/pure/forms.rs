@@ -3,7 +3,7 @@
 use codis_core::api::Slot;
 use codis_core::epoch::Epoch;
 use codis_core::model::{ActionState, Group, Promoting, SlotAction, SlotMapping};
-use codis_topom::form::{self, Viewer};
+use codis_topom::proxies::form::{self, Viewer};
 use codis_topom::{Change, edit};
 
 use crate::{Cluster, apply, cluster, topology};

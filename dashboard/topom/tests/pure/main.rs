@@ -13,7 +13,7 @@ mod shared_forms;
 
 use codis_core::model::{Group, GroupServer, SlotMapping};
 use codis_core::records::GroupTopology;
-use codis_topom::edit::Edit;
+use codis_topom::Edit;
 use codis_topom::{Cluster, Records};
 
 /// Groups by id with their servers.

@@ -2,8 +2,10 @@
 
 use codis_core::api::Slot;
 use codis_core::model::SlotMapping;
-use codis_topom::pins::{PinChange, Place, parse_databases};
-use codis_topom::{Change, Cluster, Records, edit, form, rebalance};
+use codis_topom::proxies::form;
+use codis_topom::slots::pins::{PinChange, Place, parse_databases};
+use codis_topom::slots::rebalance;
+use codis_topom::{Change, Cluster, Records, edit};
 use proptest::prelude::*;
 
 use crate::{apply, groups, refused};

@@ -10,8 +10,9 @@ use codis_core::stamp::Stamp;
 use codis_core::table::{Layout, Route, TableState};
 use codis_core::write_ack::WriteAck;
 use codis_topom::dashboard::{Confirmation, Trust};
+use codis_topom::proxies::form;
 use codis_topom::recover::{self, Attempt, Decision, Evidence, ProxyEvidence, SentinelEvidence};
-use codis_topom::{Change, Cluster, Refusal, form};
+use codis_topom::{Change, Cluster, Refusal};
 
 use crate::cluster;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use codis_core::model::{ActionState, Promoting, SlotAction, SlotMapping};
 use codis_core::slot::SlotId;
-use codis_topom::form::{self, Viewer};
-use codis_topom::forms::Forms;
+use codis_topom::proxies::form::{self, Viewer};
+use codis_topom::proxies::form_cache::Forms;
 use codis_topom::{Change, Cluster};
 use proptest::prelude::*;
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::findings::Code;
+use crate::api::Code;
 use crate::records::Acknowledgement;
 
 /// How urgent a finding is.
@@ -43,7 +43,7 @@ impl fmt::Display for Severity {
 pub struct Finding {
     /// `code:object`, or the code alone if there is no object.
     pub id: String,
-    /// The kind of cause: a [`Code`](crate::findings::Code), possibly of a newer version.
+    /// The kind of cause: a [`Code`], possibly of a newer version.
     pub code: String,
     /// The highest severity of the cause and its consequences.
     pub severity: Severity,

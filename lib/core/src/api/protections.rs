@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::Status;
+use crate::api::Code;
 use crate::defaults::ReadSettings;
-use crate::findings::Code;
 use crate::guard::Reads;
 
 const LAST_WRITES: &str = "a failover can lose the last acknowledged writes";

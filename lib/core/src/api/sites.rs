@@ -92,7 +92,7 @@ impl ZoneRole {
 }
 
 /// Returns the age of the group's best replica among those that pass `is_there`.
-pub(crate) fn seconds_behind(
+pub fn seconds_behind(
     stats: &Stats,
     product: &str,
     group: &Group,

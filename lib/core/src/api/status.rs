@@ -8,7 +8,7 @@ use super::{
     DatabaseStatus, Finding, Overview, Severity, SlotActionSection, SlotRange, Stats, SyncPhase,
     SyncProgress,
 };
-use crate::findings::{Code, Info, Poll, votes_needed};
+use crate::api::{Code, Info, Poll, votes_needed};
 use crate::model::{ActionState, Group, Proxy};
 use crate::paths::monitored_group;
 use crate::records::{Drain, Pause, ServerSettings};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::applies::{Capacity, Version};
-use codis_core::findings::CLOCK_SKEW_MAX;
+use codis_core::time::CLOCK_SKEW_MAX;
 use codis_core::time::Time;
 use codis_core::topology::Refusal;
 

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use codis_cluster::layout::{EAST, Host, WEST, WITNESS};
 use codis_core::addr::Addr;
+use codis_core::api::Code;
 use codis_core::api::Finding;
-use codis_core::findings::Code;
 use codis_peers::session::Session;
 
 use super::takeover::cut;

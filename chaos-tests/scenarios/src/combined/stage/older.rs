@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use codis_cluster::layout::{Member, Role};
 use codis_cluster::query;
+use codis_core::api::Code;
 use codis_core::api::Finding;
-use codis_core::findings::Code;
 use codis_core::topology::Topology;
 use redis::Value;
 

@@ -8,8 +8,8 @@ use codis_cluster::Cluster;
 use codis_cluster::control::Control;
 use codis_cluster::layout::{Group, Member, Role};
 use codis_cluster::query;
+use codis_core::api::Code;
 use codis_core::api::{Finding, Problem};
-use codis_core::findings::Code;
 use codis_core::write_ack::WriteAck;
 use codis_peers::load::{checker, deliveries, read_list_in};
 

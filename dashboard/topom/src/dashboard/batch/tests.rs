@@ -14,7 +14,7 @@ fn empty() -> Batch {
     )
 }
 
-fn asked(caller: u64, decide: impl FnOnce(&Cluster) -> edit::Edit + Send + 'static) -> Asked {
+fn asked(caller: u64, decide: impl FnOnce(&Cluster) -> crate::Edit + Send + 'static) -> Asked {
     Asked {
         caller: Caller::Ticket(caller),
         audit: Audit::own(format!("call {caller}")),

@@ -7,7 +7,7 @@
 use codis_core::link;
 
 use super::{Audit, CALL_MAX, Job, Results, Scope, ServerCall, Step, server_call};
-use crate::watchlist::Fields;
+use crate::sentinels::watchlist::Fields;
 
 /// Refuses a candidate that has never been linked if another replica has.
 pub struct Check {

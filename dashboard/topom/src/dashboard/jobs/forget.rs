@@ -1,6 +1,6 @@
 //! Makes the sentinels forget replicas that left their group, and sentinels that left the product.
 //!
-//! [`crate::forget`] chooses the sentinel to reset; this job decides when. A replica that still
+//! [`crate::sentinels::forget`] chooses the sentinel to reset; this job decides when. A replica that still
 //! replicates the master cannot be forgotten, and is handled by [`super::unlisted`]. A sentinel
 //! that counts too many peers again after its reset may have received a late hello, which a cut-off
 //! server has kept. After a second reset, the cause is a foreign sentinel that monitors the same
@@ -17,7 +17,7 @@ use super::unlisted::{Seen, UnlistedReplicas};
 use super::{Audit, Job, Query, Reading, Results, Scope, SentinelCall, Step, sentinel_call};
 use crate::Cluster;
 use crate::edit::{self, Lent};
-use crate::forget::{Finding, ObservedGroup};
+use crate::sentinels::forget::{Finding, ObservedGroup};
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// How long a replica must have been gone, and how long a sentinel that was reset has to rediscover

@@ -18,8 +18,8 @@ use super::{
     Step, UNEXPECTED, sentinel_call, server_call,
 };
 use crate::Cluster;
-use crate::handover::{Answer, Effect, Failure, Handover, Manner};
-use crate::inquiry::Silent;
+use crate::groups::handover::{Answer, Effect, Failure, Handover, Manner};
+use crate::groups::inquiry::Silent;
 
 /// How long an API call waits for proxies that may serve clients. With this limit an operator's
 /// call ends within a second, whichever proxy hangs.

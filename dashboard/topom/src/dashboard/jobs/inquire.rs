@@ -1,7 +1,7 @@
 //! Runs an [`Inquiry`] that checks whether a candidate can be promoted.
 
 use super::{Answer, Call, Job, Results, Scope, Step};
-use crate::inquiry::{Effect, Inquiry, ServerState, Silent};
+use crate::groups::inquiry::{Effect, Inquiry, ServerState, Silent};
 
 pub struct Inquire {
     inquiry: Inquiry,

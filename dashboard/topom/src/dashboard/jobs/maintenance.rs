@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use codis_core::findings::Code;
+use codis_core::api::Code;
 use codis_core::time::Time;
 
 use super::{Audit, Job, Query, Reading, Results, Scope, SentinelCall, Step, sentinel_call};
 use crate::edit;
-use crate::watchlist::PAUSED_UNTIL;
+use crate::sentinels::watchlist::PAUSED_UNTIL;
 
 /// How long the sentinels have to confirm the start or the end of a pause.
 const CONFIRM_MAX: Duration = Duration::from_secs(3);

@@ -15,8 +15,9 @@ use codis_core::write_ack::WriteAck;
 use super::{
     Audit, Job, Outcome, Query, Reading, Results, Scope, ServerCall, Step, UNEXPECTED, server_call,
 };
+use crate::Cluster;
 use crate::edit::{self, Lent};
-use crate::{Cluster, write_ack};
+use crate::sentinels::write_ack;
 
 /// The name of the setting that all versions accept.
 const NAME: &str = "min-slaves-to-write";

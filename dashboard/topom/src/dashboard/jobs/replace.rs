@@ -1,4 +1,4 @@
-//! Carries out the steps that [`crate::spares`] decides.
+//! Carries out the steps that [`crate::placement::spares`] decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use super::{
     server_call,
 };
 use crate::Cluster;
-use crate::admission::total_keys;
-use crate::spares::{Action, Kind, Policy, Polls, Server, Survey};
+use crate::groups::admission::total_keys;
+use crate::placement::spares::{Action, Kind, Policy, Polls, Server, Survey};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a server may take for each command of an order.

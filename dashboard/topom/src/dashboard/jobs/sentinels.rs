@@ -145,7 +145,7 @@ impl Remove {
         }
     }
 
-    fn store(&mut self, stage: Stage, change: fn(&crate::Cluster, &str) -> edit::Edit) -> Step {
+    fn store(&mut self, stage: Stage, change: fn(&crate::Cluster, &str) -> crate::Edit) -> Step {
         self.stage = stage;
         let addr = self.addr.clone();
         Step::store(&self.audit, move |it| change(it, &addr))

@@ -20,9 +20,9 @@ use super::{
     sentinel_call, server_call,
 };
 use crate::edit::{self, Lent};
-use crate::handover::preference;
-use crate::inquiry::Silent;
-use crate::watchlist::Fields;
+use crate::groups::handover::preference;
+use crate::groups::inquiry::Silent;
+use crate::sentinels::watchlist::Fields;
 
 /// How long a sentinel may take to see a change. It polls a replica every ten seconds.
 const SEEN_MAX: Duration = Duration::from_secs(13);

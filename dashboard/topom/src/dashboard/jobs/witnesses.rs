@@ -11,7 +11,7 @@ use codis_core::mastership::Mastership;
 use codis_core::time::Time;
 
 use super::{Audit, Job, Query, Reading, Results, Scope, Step, UNEXPECTED};
-use crate::adopt;
+use crate::sentinels::adopt;
 
 /// Longer than the first poll of a proxy takes to succeed or fail.
 const FIRST_POLL_MAX: Duration = Duration::from_millis(1500);

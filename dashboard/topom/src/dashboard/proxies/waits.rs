@@ -9,7 +9,7 @@ use codis_core::time::Time;
 use super::{Known, Proxies};
 use crate::Cluster;
 use crate::dashboard::input::{Behind, Ticket};
-use crate::pulse::Liveness;
+use crate::proxies::pulse::Liveness;
 
 /// How long a slot waits for a proxy that the slot fence covers. A proxy that takes longer loses
 /// its lease instead, and with it the replies to its writes in flight. The fence would wait as long

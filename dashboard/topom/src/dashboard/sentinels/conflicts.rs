@@ -12,12 +12,12 @@ use codis_core::mastership::Mastership;
 use codis_core::time::Time;
 
 use super::audit_of;
-use crate::adopt::{self, Seen};
 use crate::dashboard::calls::Purpose;
 use crate::dashboard::context::Context;
 use crate::dashboard::effect::{Call, Effect, Figure};
 use crate::dashboard::input::{Answer, EditError, Reply, Ticket, View};
 use crate::dashboard::records::Caller;
+use crate::sentinels::adopt::{self, Seen};
 use crate::{Cluster, edit};
 
 /// How long a conflict stands before the servers are asked: the sentinels put each other right

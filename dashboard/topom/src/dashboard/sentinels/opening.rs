@@ -9,10 +9,11 @@ use std::time::Duration;
 use codis_core::model::ActionState;
 use codis_core::time::Time;
 
+use crate::Cluster;
 use crate::dashboard::context::Context;
 use crate::dashboard::input::Audit;
 use crate::dashboard::records::Caller;
-use crate::{Cluster, adopt};
+use crate::sentinels::adopt;
 
 /// How long proxies are left alone while no majority of the sentinels answers.
 const HEAR_MAX: Duration = Duration::from_secs(5);

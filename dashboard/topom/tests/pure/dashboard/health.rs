@@ -1,7 +1,7 @@
 //! What a proxy is taken for, by what its kernel and its process do.
 
 use codis_topom::dashboard::ProxyFailure;
-use codis_topom::pulse::{CallResult, LATE, Liveness};
+use codis_topom::proxies::pulse::{CallResult, LATE, Liveness};
 
 use super::*;
 

@@ -110,7 +110,7 @@ fn elected() -> Mastership {
     }
 }
 
-fn fields(pairs: &[(&str, &str)]) -> codis_topom::watchlist::Fields {
+fn fields(pairs: &[(&str, &str)]) -> codis_topom::sentinels::watchlist::Fields {
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     pairs.iter().map(owned).collect()
 }

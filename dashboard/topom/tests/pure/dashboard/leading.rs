@@ -145,7 +145,7 @@ fn what_was_asked_for_before_the_end_is_stored_first() {
 fn a_promotion_asks_the_servers_and_waits_for_the_proxies() {
     let mut driver = Driver::leading();
     let (group, server) = (1, "r:1".to_owned());
-    let silent = codis_topom::inquiry::Silent::IsDead;
+    let silent = codis_topom::groups::inquiry::Silent::IsDead;
     let audit = Audit::own("a test");
     driver.ask(Request::Promote {
         audit,
@@ -169,14 +169,16 @@ fn a_promotion_asks_the_servers_and_waits_for_the_proxies() {
                     ProxyCall::Slots => ProxyAnswer::Slots(Vec::new()),
                     _ => ProxyAnswer::Done,
                 }),
-                Call::Inspect { server, .. } if server == "r:1" => Answer::Server(
-                    codis_topom::inquiry::ServerState::Info(codis_topom::inquiry::ServerInfo {
-                        follows: codis_topom::inquiry::Follows::Master,
-                        linked: false,
-                        loading: false,
-                        offset: Some(1),
-                    }),
-                ),
+                Call::Inspect { server, .. } if server == "r:1" => {
+                    Answer::Server(codis_topom::groups::inquiry::ServerState::Info(
+                        codis_topom::groups::inquiry::ServerInfo {
+                            follows: codis_topom::groups::inquiry::Follows::Master,
+                            linked: false,
+                            loading: false,
+                            offset: Some(1),
+                        },
+                    ))
+                }
                 Call::Follow { server, master, .. } => {
                     ordered.push((server, master));
                     Answer::Done(Ok(()))

@@ -4,8 +4,8 @@ use codis_core::copy::Mark;
 use codis_core::lease::FenceVerdict;
 use codis_core::model::{Sentinel, SlotMapping};
 use codis_topom::dashboard::{Reading, ServerCall, ServerReport, Way};
-use codis_topom::mover::Outcome;
-use codis_topom::pins::{PinChange, Place};
+use codis_topom::slots::mover::Outcome;
+use codis_topom::slots::pins::{PinChange, Place};
 use codis_topom::{Change, edit};
 
 use super::*;

@@ -4,8 +4,9 @@ use codis_core::api::Slot;
 use codis_core::lease::FenceVerdict;
 use codis_core::model::{Sentinel, SlotMapping};
 use codis_core::records::Fence;
-use codis_topom::pins::{PinChange, Place};
-use codis_topom::{Change, edit, form};
+use codis_topom::proxies::form;
+use codis_topom::slots::pins::{PinChange, Place};
+use codis_topom::{Change, edit};
 
 use super::*;
 

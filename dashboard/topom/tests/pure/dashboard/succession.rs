@@ -2,7 +2,7 @@
 
 use codis_core::model::Sentinel;
 use codis_core::sites::Role;
-use codis_topom::succession::{Fitness, PROVEN_AFTER};
+use codis_topom::placement::succession::{Fitness, PROVEN_AFTER};
 use codis_topom::{Change, edit, leader};
 
 use super::*;

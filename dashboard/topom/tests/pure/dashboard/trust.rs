@@ -10,7 +10,7 @@ use codis_topom::dashboard::{
     Answer, Audit, Call, Confirmation, Decide, Input, ProxyAnswer, ProxyCall, ProxyFigures, Reply,
     Request, Testimony, Trust, Witness,
 };
-use codis_topom::watchlist::Leasing;
+use codis_topom::sentinels::watchlist::Leasing;
 use codis_topom::{Change, Records, edit};
 
 use super::{Driver, is_stats, of_proxy, records};

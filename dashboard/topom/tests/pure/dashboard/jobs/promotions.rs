@@ -1,8 +1,8 @@
 //! Manual promotions through the sentinels.
 
-use codis_topom::adopt::adopt;
 use codis_topom::dashboard::{Failover, Readiness};
-use codis_topom::inquiry::{Follows, ServerInfo, ServerState, Silent};
+use codis_topom::groups::inquiry::{Follows, ServerInfo, ServerState, Silent};
+use codis_topom::sentinels::adopt::adopt;
 
 use super::*;
 
