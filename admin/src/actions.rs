@@ -43,7 +43,7 @@ pub struct Action {
 }
 
 /// Returns the options that every action of a target accepts.
-pub const fn common(target: Target) -> &'static [&'static str] {
+pub(crate) const fn common(target: Target) -> &'static [&'static str] {
     match target {
         Target::Proxy => &["proxy", "auth", "admin-auth", "verbose", "output"],
         Target::Dashboard => &["dashboard", "admin-auth", "verbose", "output"],
@@ -58,7 +58,7 @@ pub const fn common(target: Target) -> &'static [&'static str] {
 ///
 /// # Errors
 /// An option is missing or not allowed; the message names it.
-pub fn resolve(given: &[&str], has_dashboard: bool) -> Result<&'static Action, String> {
+pub(crate) fn resolve(given: &[&str], has_dashboard: bool) -> Result<&'static Action, String> {
     let target = target(given, has_dashboard)?;
     let has = |option: &str| given.contains(&option);
     let mut verbs: Vec<&str> = of(target)

@@ -30,7 +30,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use self::described::Described;
-pub use self::drain::drain;
+pub(crate) use self::drain::drain;
 use self::file::Description;
 use self::finish::Entrance;
 pub(crate) use self::finish::{check_name, dashboards};
@@ -101,7 +101,7 @@ impl<'a> Change<'a> {
 }
 
 /// Checks the file and the product, prints the differences, removes them, and verifies the result.
-pub async fn run(
+pub(crate) async fn run(
     client: VerboseClient,
     common: &Common,
     command: &Apply,

@@ -41,7 +41,7 @@ use crate::output::{Answer, note};
 const STOP_MAX: Duration = Duration::from_secs(25);
 
 /// Runs a command for backups.
-pub async fn run(
+pub(crate) async fn run(
     connect: impl AsyncFnOnce() -> anyhow::Result<Dashboard>,
     command: &BackupCommand,
 ) -> anyhow::Result<Answer> {
@@ -58,7 +58,10 @@ pub async fn run(
 }
 
 /// Runs `backup restore`.
-pub async fn restore(dashboard: &Dashboard, wanted: &BackupRestore) -> anyhow::Result<Answer> {
+pub(crate) async fn restore(
+    dashboard: &Dashboard,
+    wanted: &BackupRestore,
+) -> anyhow::Result<Answer> {
     let unfinished = wanted.confirm.then_some(restore::INCOMPLETE);
     let work = async |stop: &_| Box::pin(restore::run(dashboard, wanted, stop)).await;
     until_signal(unfinished, work).await

@@ -58,18 +58,18 @@ struct Calls {
 
 impl Changes {
     /// Names the call that awaits its answer. It is unknown if the command is interrupted.
-    pub fn set_in_flight(&self, what: Option<String>) {
+    pub(crate) fn set_in_flight(&self, what: Option<String>) {
         self.0.borrow_mut().in_flight = what;
     }
 
     /// Returns true if the command has begun to send a change.
-    pub fn have_begun(&self) -> bool {
+    pub(crate) fn have_begun(&self) -> bool {
         let calls = self.0.borrow();
         calls.count > 0 || calls.in_flight.is_some()
     }
 
     /// Records the end of the call `what`.
-    pub fn add(&self, what: String, change: &Change) {
+    pub(crate) fn add(&self, what: String, change: &Change) {
         let calls = &mut *self.0.borrow_mut();
         calls.count += 1;
         if change.outcome == Outcome::Refused {
@@ -91,25 +91,25 @@ impl Changes {
     }
 
     /// Records that the records show the effect of all calls so far.
-    pub fn note_stored(&self) {
+    pub(crate) fn note_stored(&self) {
         let calls = &mut *self.0.borrow_mut();
         calls.is_queued |= !calls.unknown.is_empty();
         calls.stored.append(&mut calls.unknown);
     }
 
     /// Records that the command has seen the end of the work that its calls have queued.
-    pub fn note_finished(&self) {
+    pub(crate) fn note_finished(&self) {
         self.0.borrow_mut().is_queued = false;
     }
 
     /// Replaces the proxies that are behind.
-    pub fn set_behind(&self, behind: Vec<ProxyBehind>) {
+    pub(crate) fn set_behind(&self, behind: Vec<ProxyBehind>) {
         let calls = &mut *self.0.borrow_mut();
         (calls.awaits_proxies, calls.behind) = (!behind.is_empty(), behind);
     }
 
     /// Returns what the command has done.
-    pub fn summary(&self, has_failed: bool) -> Summary {
+    pub(crate) fn summary(&self, has_failed: bool) -> Summary {
         let mut calls = self.0.borrow().clone();
         calls.unknown.extend(calls.in_flight.take());
         let outcome = if !calls.unknown.is_empty() {
@@ -135,17 +135,17 @@ pub(crate) struct Summary {
 
 impl Summary {
     /// Returns true if the command has sent a change.
-    pub const fn has_calls(&self) -> bool {
+    pub(crate) const fn has_calls(&self) -> bool {
         self.calls.count > 0 || !self.calls.unknown.is_empty()
     }
 
     /// Returns true if even a command that has succeeded must show it.
-    pub const fn is_warning(&self) -> bool {
+    pub(crate) const fn is_warning(&self) -> bool {
         self.calls.awaits_proxies || !self.calls.unknown.is_empty()
     }
 
     /// Returns the lines for stderr.
-    pub fn lines(&self) -> String {
+    pub(crate) fn lines(&self) -> String {
         let (calls, mut lines) = (&self.calls, Vec::new());
         if self.outcome == Outcome::Refused {
             lines.push("refused: nothing was changed".to_owned());

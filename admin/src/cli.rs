@@ -5,7 +5,7 @@ mod sections;
 mod subcommands;
 mod translate;
 
-pub use grammar::command;
+pub(crate) use grammar::command;
 pub(crate) use subcommands::completions;
 
 use clap::ArgMatches;
@@ -16,7 +16,7 @@ use crate::actions::{self, Action};
 use crate::command::{Command, Request};
 
 /// The environment variable that names the dashboard if no option does.
-pub const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
+pub(crate) const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
 pub(crate) const NO_DASHBOARD: &str = "no dashboard given: add --dashboard=ADDR, or set \
     CODIS_DASHBOARD. On a joined host with a proxy or a dashboard, use sudo";
 
@@ -52,7 +52,7 @@ pub enum Refusal {
 ///
 /// # Errors
 /// See [`Refusal`].
-pub fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
+pub(crate) fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
     if subcommands::is_meant(words.get(1..).unwrap_or_default()) {
         return subcommands::parse(words, dashboard);
     }
@@ -110,7 +110,7 @@ impl Options {
     }
 
     /// The number of an option, when it was given.
-    pub fn number(&self, option: &str) -> Option<u32> {
+    pub(crate) fn number(&self, option: &str) -> Option<u32> {
         self.matches.get_one::<u32>(option).copied()
     }
 
@@ -118,7 +118,7 @@ impl Options {
     ///
     /// # Errors
     /// It was not given.
-    pub fn needed(&self, option: &str) -> anyhow::Result<&str> {
+    pub(crate) fn needed(&self, option: &str) -> anyhow::Result<&str> {
         self.text(option)
             .ok_or_else(|| anyhow::anyhow!("option --{option} is required"))
     }
@@ -127,7 +127,7 @@ impl Options {
     ///
     /// # Errors
     /// It was not given.
-    pub fn needed_number(&self, option: &str) -> anyhow::Result<u32> {
+    pub(crate) fn needed_number(&self, option: &str) -> anyhow::Result<u32> {
         self.number(option)
             .ok_or_else(|| anyhow::anyhow!("option --{option} is required"))
     }
@@ -136,7 +136,7 @@ impl Options {
     ///
     /// # Errors
     /// It was not given.
-    pub fn needed_integer(&self, option: &str) -> anyhow::Result<i64> {
+    pub(crate) fn needed_integer(&self, option: &str) -> anyhow::Result<i64> {
         let given = self.matches.get_one::<i64>(option).copied();
         given.ok_or_else(|| anyhow::anyhow!("option --{option} is required"))
     }
@@ -145,7 +145,7 @@ impl Options {
     ///
     /// # Errors
     /// None is named.
-    pub fn dashboards(&self) -> anyhow::Result<&str> {
+    pub(crate) fn dashboards(&self) -> anyhow::Result<&str> {
         let named = self.text("dashboard").or(self.dashboard.as_deref());
         named.ok_or_else(|| anyhow::anyhow!("option --dashboard is required"))
     }

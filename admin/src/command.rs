@@ -12,19 +12,19 @@ use clap::{Arg, Args, Subcommand, ValueEnum};
 use codis_coordinator::Named;
 use codis_runtime::tls;
 
-pub use backup::BackupRestore;
-pub use backup::{BackupCommand, Keep, Writing};
-pub use objects::DbCheck;
-pub use objects::{
+pub(crate) use backup::BackupRestore;
+pub(crate) use backup::{BackupCommand, Keep, Writing};
+pub(crate) use objects::DbCheck;
+pub(crate) use objects::{
     DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
 };
-pub use operations::{
+pub(crate) use operations::{
     Big, ClientCommand, Clients, HostCommand, KeysCommand, Monitor, RecordsCommand, ServerCommand,
     SpareCommand,
 };
-pub use setup::{Deploy, Init, Join, Restart, SetupCommand};
-pub use values::{Databases, ProxyName, Slots};
-pub use zones::ZoneCommand;
+pub(crate) use setup::{Deploy, Init, Join, Restart, SetupCommand};
+pub(crate) use values::{Databases, ProxyName, Slots};
+pub(crate) use zones::ZoneCommand;
 
 const APPLY_HELP: &str = r#"The file is TOML. Only the groups are required:
   write_ack = "sync"      # or a number of replicas
@@ -63,7 +63,7 @@ Examples:
     max_term_width = 100,
     mut_args(tls_flag)
 )]
-pub struct Request {
+pub(crate) struct Request {
     /// The command to run.
     #[command(subcommand)]
     pub command: Command,
@@ -75,7 +75,7 @@ pub struct Request {
 /// The options of all commands.
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Common options")]
-pub struct Common {
+pub(crate) struct Common {
     /// The command line has the flags of Codis 3.2, which warn of harm instead of refusing it.
     #[arg(skip)]
     pub has_old_flags: bool,
@@ -128,7 +128,7 @@ pub(crate) fn tls_flag(arg: Arg) -> Arg {
     missing_docs,
     reason = "a comment would turn `--help` into its long form"
 )]
-pub enum Format {
+pub(crate) enum Format {
     #[default]
     Text,
     Json,
@@ -136,7 +136,7 @@ pub enum Format {
 
 /// A command of codis-admin.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// A command for the dashboard.
     #[command(flatten)]
     Dashboard(DashboardCommand),
@@ -164,7 +164,7 @@ pub enum Command {
 
 /// A command for the dashboard.
 #[derive(Debug, Subcommand)]
-pub enum DashboardCommand {
+pub(crate) enum DashboardCommand {
     /// Show what is wrong, all processes and the last failovers; exit 0 only if all is well
     #[command(after_help = "Examples:
   codis-admin status
@@ -281,7 +281,7 @@ pub enum DashboardCommand {
 
 /// The arguments of `apply`.
 #[derive(Args, Debug)]
-pub struct Apply {
+pub(crate) struct Apply {
     /// The description of the cluster; - is standard input
     pub file: String,
     /// Check and print the differences, and change nothing
@@ -301,7 +301,7 @@ pub struct Apply {
 
 /// The arguments of `roll-out`.
 #[derive(Args, Debug)]
-pub struct RollOut {
+pub(crate) struct RollOut {
     /// The description of the cluster
     pub file: String,
     /// The name of the release
@@ -338,7 +338,7 @@ pub struct RollOut {
 
 /// Which entries of the audit log to list.
 #[derive(Args, Debug)]
-pub struct AuditFilter {
+pub(crate) struct AuditFilter {
     /// Maximum number of entries to list
     #[arg(long, value_name = "N", default_value_t = 50)]
     pub limit: usize,
@@ -355,7 +355,7 @@ pub struct AuditFilter {
 
 /// A list in the format of Codis 3.2.
 #[derive(Clone, Copy, Debug)]
-pub enum Listing {
+pub(crate) enum Listing {
     /// `--list-group`.
     GroupRecords,
     /// `--list-proxy`.
@@ -370,7 +370,7 @@ pub enum Listing {
 
 /// A call to the admin port of one proxy.
 #[derive(Debug)]
-pub struct ProxyCall {
+pub(crate) struct ProxyCall {
     /// The address of that port.
     pub addr: String,
     /// `product_auth`.
@@ -381,7 +381,7 @@ pub struct ProxyCall {
 
 /// An action on one proxy.
 #[derive(Debug)]
-pub enum ProxyAction {
+pub(crate) enum ProxyAction {
     /// Print its overview, or this member of it.
     Overview(Option<String>),
     /// Go online.
@@ -405,7 +405,7 @@ pub enum ProxyAction {
 
 /// An action on the records in a coordinator. The strings are cluster names.
 #[derive(Debug)]
-pub enum StoreAction {
+pub(crate) enum StoreAction {
     /// List the clusters.
     List,
     /// Delete the lock of a dead dashboard.
@@ -420,7 +420,7 @@ pub enum StoreAction {
 
 /// The arguments of a restore.
 #[derive(Debug)]
-pub struct Restore {
+pub(crate) struct Restore {
     /// The cluster to write to.
     pub product: String,
     /// The dump; `-` is standard input.
@@ -433,7 +433,7 @@ pub struct Restore {
 
 impl Command {
     /// Returns true if `--watch` may repeat the command.
-    pub const fn can_be_watched(&self) -> bool {
+    pub(crate) const fn can_be_watched(&self) -> bool {
         use DashboardCommand as Cmd;
         matches!(
             self,

@@ -58,7 +58,7 @@ const NEW_TERM_POLL: Duration = Duration::from_millis(100);
 /// Calls go to the dashboard that answered last. A change is retried on another one only if it
 /// certainly had no effect; a read is also retried if its response was lost.
 #[derive(Clone)]
-pub struct Dashboard {
+pub(crate) struct Dashboard {
     pub(crate) client: VerboseClient,
     pub(crate) addrs: Vec<String>,
     pub(crate) current: Cell<usize>,

@@ -15,7 +15,7 @@ use crate::{apply, backup, import, kubernetes};
 ///
 /// # Errors
 /// The dashboard refused the command or cannot be reached.
-pub async fn run(
+pub(crate) async fn run(
     client: VerboseClient,
     command: &DashboardCommand,
     common: &Common,

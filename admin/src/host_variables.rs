@@ -20,7 +20,7 @@ const FILE: &str = "/etc/environment";
 ///
 /// # Errors
 /// The program cannot be executed.
-pub fn adopt() -> anyhow::Result<()> {
+pub(crate) fn adopt() -> anyhow::Result<()> {
     // A login skips a missing or unreadable file too.
     let read = |file: &str| {
         codis_runtime::config::Text::decode(&fs::read(file).unwrap_or_default()).lossy()

@@ -55,14 +55,14 @@ const TRIES_MAX: u32 = 20;
 
 /// How far an import goes, and how its result is printed.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     pub cut_over: bool,
     pub dry_run: bool,
     pub as_json: bool,
 }
 
 /// Imports data, and compares it.
-pub async fn run(
+pub(crate) async fn run(
     dashboard: &Dashboard,
     source: &command::Source,
     options: Options,
@@ -157,7 +157,10 @@ async fn import(
 }
 
 /// `--verify`: only compares.
-pub async fn verify(dashboard: &Dashboard, source: &command::Source) -> anyhow::Result<Answer> {
+pub(crate) async fn verify(
+    dashboard: &Dashboard,
+    source: &command::Source,
+) -> anyhow::Result<Answer> {
     let (sources, product) = open(source).await?;
     let masters = Masters::of(&dashboard.fresh_stats().await?)?;
     report(&sources, &product, &masters, None).await

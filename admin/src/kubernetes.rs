@@ -66,7 +66,7 @@ struct Job<'a> {
 }
 
 /// Returns when the pods and the product match the revision.
-pub async fn run(
+pub(crate) async fn run(
     client: VerboseClient,
     addrs: Vec<String>,
     command: &RollOut,

@@ -6,15 +6,15 @@
 
 #![forbid(unsafe_code)]
 
-pub mod actions;
+mod actions;
 mod apply;
 mod backup;
 mod changes;
-pub mod cli;
-pub mod command;
+mod cli;
+mod command;
 mod dashboard;
 mod dispatch;
-pub mod host_variables;
+mod host_variables;
 mod import;
 mod kubernetes;
 mod output;
@@ -22,8 +22,13 @@ mod progress;
 mod proxy;
 mod setup;
 mod spare;
+mod start;
 mod store;
 mod verbose_client;
+
+pub use actions::{ACTIONS, Action};
+pub use cli::parse;
+pub use start::main;
 
 use std::process::ExitCode;
 use std::task::{Context, Poll};
@@ -48,7 +53,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a request, and prints its result or its error, with what it has changed before that. The
 /// exit code is also a failure if `status` has found something wrong.
-pub async fn execute(request: &Request) -> ExitCode {
+async fn execute(request: &Request) -> ExitCode {
     if let Command::Setup(command) = &request.command {
         return Box::pin(set_up(command, &request.common)).await;
     }

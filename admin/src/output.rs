@@ -14,7 +14,7 @@ use crate::changes::Summary;
 
 /// The result of a command that has finished.
 #[derive(Debug)]
-pub enum Answer {
+pub(crate) enum Answer {
     /// Success, which prints nothing as text.
     Done,
     /// A value that is printed as JSON in both output formats.
@@ -39,7 +39,7 @@ impl Answer {
     ///
     /// # Errors
     /// The value cannot be serialized.
-    pub fn json<T: Serialize + ?Sized>(value: &T) -> anyhow::Result<Self> {
+    pub(crate) fn json<T: Serialize + ?Sized>(value: &T) -> anyhow::Result<Self> {
         Ok(Self::Json(serde_json::to_value(value)?))
     }
 
@@ -47,13 +47,13 @@ impl Answer {
     ///
     /// # Errors
     /// The value cannot be serialized.
-    pub fn lines<T: Serialize + ?Sized>(text: String, value: &T) -> anyhow::Result<Self> {
+    pub(crate) fn lines<T: Serialize + ?Sized>(text: String, value: &T) -> anyhow::Result<Self> {
         Self::lines_and_notes(text, String::new(), value)
     }
 
     /// Makes the exit code a failure if the condition holds.
     #[must_use]
-    pub fn unwell_if(self, is_unwell: bool) -> Self {
+    pub(crate) fn unwell_if(self, is_unwell: bool) -> Self {
         match is_unwell {
             true => Self::Unwell(Box::new(self)),
             false => self,
@@ -64,7 +64,7 @@ impl Answer {
     ///
     /// # Errors
     /// The value cannot be serialized.
-    pub fn lines_and_notes<T: Serialize + ?Sized>(
+    pub(crate) fn lines_and_notes<T: Serialize + ?Sized>(
         text: String,
         notes: String,
         value: &T,
@@ -74,7 +74,7 @@ impl Answer {
     }
 
     /// Adds the key `outcome` to a JSON object.
-    pub fn add_outcome(&mut self, outcome: Outcome) {
+    pub(crate) fn add_outcome(&mut self, outcome: Outcome) {
         match self {
             Self::Json(value) | Self::Lines { value, .. } if value.is_object() => {
                 value["outcome"] = json!(outcome);
@@ -88,7 +88,7 @@ impl Answer {
     ///
     /// # Errors
     /// Stdout cannot be written.
-    pub fn show(&self, as_json: bool) -> anyhow::Result<()> {
+    pub(crate) fn show(&self, as_json: bool) -> anyhow::Result<()> {
         match self {
             Self::Done if as_json => print_json("OK"),
             Self::Done | Self::Printed => Ok(()),
@@ -103,7 +103,7 @@ impl Answer {
     }
 
     /// Returns the exit code after it has been printed.
-    pub fn exit_code(&self) -> ExitCode {
+    pub(crate) fn exit_code(&self) -> ExitCode {
         ExitCode::from(u8::from(matches!(self, Self::Unwell(_))))
     }
 }
@@ -113,7 +113,7 @@ impl Answer {
 ///
 /// # Errors
 /// Stdout cannot be written.
-pub fn refresh(answer: anyhow::Result<Answer>, as_json: bool) -> anyhow::Result<bool> {
+pub(crate) fn refresh(answer: anyhow::Result<Answer>, as_json: bool) -> anyhow::Result<bool> {
     let (text, value) = match answer {
         Ok(Answer::Unwell(answer)) => return refresh(Ok(*answer), as_json),
         Ok(Answer::Lines { text, notes, value }) => (text + &notes, value),
@@ -161,7 +161,7 @@ pub(crate) fn report(error: Option<String>, summary: Option<Summary>, as_json: b
 }
 
 /// Prints to stderr. Unlike `eprint!`, it does not panic when that fails.
-pub fn note(text: &str) {
+pub(crate) fn note(text: &str) {
     let _unread = std::io::stderr().write_all(text.as_bytes());
 }
 
@@ -175,7 +175,7 @@ fn print_json<T: Serialize + ?Sized>(value: &T) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// Stdout cannot be written.
-pub fn print(text: &[u8]) -> anyhow::Result<()> {
+pub(crate) fn print(text: &[u8]) -> anyhow::Result<()> {
     stream(text).map(drop)
 }
 
@@ -183,7 +183,7 @@ pub fn print(text: &[u8]) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// Stdout cannot be written.
-pub fn stream(text: &[u8]) -> anyhow::Result<bool> {
+pub(crate) fn stream(text: &[u8]) -> anyhow::Result<bool> {
     let mut stdout = std::io::stdout().lock();
     match stdout.write_all(text).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
@@ -192,7 +192,7 @@ pub fn stream(text: &[u8]) -> anyhow::Result<bool> {
 }
 
 /// Lines of cells, each column as wide as its widest cell, without trailing blanks.
-pub fn aligned(rows: &[Vec<String>]) -> String {
+pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width_of = |column: usize| {
         rows.iter()
@@ -218,7 +218,7 @@ pub fn aligned(rows: &[Vec<String>]) -> String {
 }
 
 /// Aligns rows below a header, whose words name the columns.
-pub fn table(header: &str, rows: Vec<Vec<String>>) -> String {
+pub(crate) fn table(header: &str, rows: Vec<Vec<String>>) -> String {
     let header = header.split(' ').map(str::to_owned).collect();
     let padded = |row: Vec<String>| row.iter().map(|cell| printable(cell) + " ").collect();
     let rows: Vec<Vec<String>> = [header].into_iter().chain(rows).map(padded).collect();
@@ -226,7 +226,7 @@ pub fn table(header: &str, rows: Vec<Vec<String>>) -> String {
 }
 
 /// Escapes control characters, so that text from users cannot control the terminal.
-pub fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let escape = |it: char| match it.is_control() {
         true => it.escape_default().to_string(),
         false => it.to_string(),
@@ -235,12 +235,12 @@ pub fn printable(text: &str) -> String {
 }
 
 /// Formats a size.
-pub fn bytes(count: u64) -> String {
+pub(crate) fn bytes(count: u64) -> String {
     indicatif::BinaryBytes(count).to_string()
 }
 
 /// Formats seconds in the largest unit that keeps two digits.
-pub fn elapsed(seconds: i64) -> String {
+pub(crate) fn elapsed(seconds: i64) -> String {
     match seconds.max(0) {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7200 => format!("{} min", seconds / 60),
@@ -249,14 +249,14 @@ pub fn elapsed(seconds: i64) -> String {
 }
 
 /// Formats seconds since 1970 in the local time zone.
-pub fn local_time(seconds: i64) -> String {
+pub(crate) fn local_time(seconds: i64) -> String {
     let time = Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX);
     let local = time.to_zoned(TimeZone::system());
     local.strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
 /// Formats milliseconds since 1970 in the local time zone, with its offset.
-pub fn zoned_time(millis: i64) -> String {
+pub(crate) fn zoned_time(millis: i64) -> String {
     let time = Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX);
     time.to_zoned(TimeZone::system())
         .strftime("%Y-%m-%d %H:%M:%S%.f%:z")

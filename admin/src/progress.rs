@@ -16,7 +16,7 @@ const TEMPLATE: &str = "{prefix} [{bar:32}] {pos}/{len} {per_sec} {eta} left {wi
 const TEMPLATE_WITH_STATUS: &str = "{prefix} [{bar:32}] {pos}/{len}\n{msg}";
 
 /// A bar that is cleared when it is dropped.
-pub struct Bar {
+pub(crate) struct Bar {
     bar: ProgressBar,
     /// When the work last advanced; `None` before its first step.
     advanced: Mutex<Option<Instant>>,
@@ -24,7 +24,7 @@ pub struct Bar {
 
 impl Bar {
     /// A bar for `len` steps of `what`.
-    pub fn new(what: &str, len: usize) -> Self {
+    pub(crate) fn new(what: &str, len: usize) -> Self {
         let bar = ProgressBar::new(len as u64);
         set_template(&bar, TEMPLATE_COUNT);
         bar.set_prefix(what.to_owned());
@@ -42,12 +42,12 @@ impl Bar {
     }
 
     /// Returns true if the bar is visible.
-    pub fn is_seen(&self) -> bool {
+    pub(crate) fn is_seen(&self) -> bool {
         !self.bar.is_hidden()
     }
 
     /// Sets the number of finished steps. The time left is shown only while this number grows.
-    pub fn at(&self, done: usize) {
+    pub(crate) fn at(&self, done: usize) {
         let mut advanced = self.advanced();
         // The length may be an estimate.
         let done = done as u64;
@@ -63,20 +63,20 @@ impl Bar {
 
     /// Like [`Self::at`], with a text that has the rate and the time left, or the reason why there
     /// is none. The text gets a line of its own, and the bar shows no estimate.
-    pub fn at_with_status(&self, done: usize, status: &str) {
+    pub(crate) fn at_with_status(&self, done: usize, status: &str) {
         set_template(&self.bar, TEMPLATE_WITH_STATUS);
         self.bar.set_position(done as u64);
         self.tell(status);
     }
 
     /// Advances the bar by one step.
-    pub fn step(&self) {
+    pub(crate) fn step(&self) {
         set_template(&self.bar, TEMPLATE);
         self.bar.inc(1);
     }
 
     /// Sets the status text next to the count. A new text counts as progress within a step.
-    pub fn tell(&self, text: &str) {
+    pub(crate) fn tell(&self, text: &str) {
         if let Some(at) = self
             .advanced()
             .as_mut()
@@ -88,13 +88,13 @@ impl Bar {
     }
 
     /// Prints a permanent line to stderr, above the bar.
-    pub fn note(&self, text: &str) {
+    pub(crate) fn note(&self, text: &str) {
         let line = format!("codis-admin: {text}\n");
         self.bar.suspend(|| crate::output::note(&line));
     }
 
     /// Runs `action` while the bar is hidden.
-    pub fn aside<T>(&self, action: impl FnOnce() -> T) -> T {
+    pub(crate) fn aside<T>(&self, action: impl FnOnce() -> T) -> T {
         self.bar.suspend(action)
     }
 }

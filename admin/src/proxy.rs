@@ -17,7 +17,7 @@ use crate::verbose_client::{VerboseClient, is_locked};
 ///
 /// # Errors
 /// The proxy refused the action or cannot be reached.
-pub async fn run(client: VerboseClient, call: &ProxyCall) -> anyhow::Result<Answer> {
+pub(crate) async fn run(client: VerboseClient, call: &ProxyCall) -> anyhow::Result<Answer> {
     let addr = &without_scheme(&call.addr);
     let (verb, route, value) = match &call.action {
         ProxyAction::Overview(part) => return overview(&client, addr, part.as_deref()).await,

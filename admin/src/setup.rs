@@ -29,18 +29,18 @@ use std::path::Path;
 use anyhow::Context as _;
 use codis_runtime::file;
 
-pub use content::{Content, missed_change};
-pub use deploy::run as deploy;
-pub use extras::bucket_variables;
-pub use files::{ADMIN_VARIABLES, HEADER};
-pub use folder::Folder;
-pub use init::run as init;
-pub use join::run as join;
-pub use layout::Layout;
-pub use restart::run as restart;
-pub use rotation::Password;
-pub use running::{ANSWER_MAX, Running, accepts_connections};
-pub use secrets::Secret;
+pub(crate) use content::{Content, missed_change};
+pub(crate) use deploy::run as deploy;
+pub(crate) use extras::bucket_variables;
+pub(crate) use files::{ADMIN_VARIABLES, HEADER};
+pub(crate) use folder::Folder;
+pub(crate) use init::run as init;
+pub(crate) use join::run as join;
+pub(crate) use layout::Layout;
+pub(crate) use restart::run as restart;
+pub(crate) use rotation::Password;
+pub(crate) use running::{ANSWER_MAX, Running, accepts_connections};
+pub(crate) use secrets::Secret;
 
 const UNCHANGED: &str = "nothing was changed";
 

@@ -8,7 +8,7 @@ use codis_topom::judge::NEWER_VERSION_CODE;
 
 /// The kinds of processes, in the order of their restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// First, because each stop of a server takes an election.
     Sentinel,
     Replica,
@@ -30,7 +30,7 @@ const LACKS: [(Kind, &str); 4] = [
 
 /// One process of a host.
 #[derive(Clone, Copy, Debug)]
-pub struct Process<'a> {
+pub(crate) struct Process<'a> {
     pub host: &'a str,
     pub kind: Kind,
     /// Of a server that is in one.
@@ -40,14 +40,14 @@ pub struct Process<'a> {
 }
 
 impl Kind {
-    pub const fn is_server(self) -> bool {
+    pub(crate) const fn is_server(self) -> bool {
         matches!(self, Self::Replica | Self::Master)
     }
 }
 
 impl Process<'_> {
     /// Returns true for a master, and for the leading dashboard. Each restarts after its peers.
-    pub fn leads(&self, status: &Status) -> bool {
+    pub(crate) fn leads(&self, status: &Status) -> bool {
         let is_own = |it: &&GroupStatus| self.is_alone || Some(it.id) == self.group;
         let groups = status.groups.iter().filter(is_own);
         let masters = groups
@@ -81,7 +81,7 @@ impl Process<'_> {
 }
 
 /// Outdated records may lack a master, or a group that has slots.
-pub fn check_records(status: &Status) -> Result<(), String> {
+pub(crate) fn check_records(status: &Status) -> Result<(), String> {
     let mut findings = status.findings.iter().flat_map(Finding::with_consequences);
     match findings.any(|it| it.code == "records-outdated") {
         true => Err("the records are outdated: see codis-admin status".to_owned()),
@@ -98,7 +98,7 @@ fn harms(host: &HostStatus) -> impl Iterator<Item = (&str, &String)> {
 }
 
 /// Returns the kinds that are no servers, and of which some host has one that must not stop.
-pub fn scarce_kinds(status: &Status) -> Vec<Kind> {
+pub(crate) fn scarce_kinds(status: &Status) -> Vec<Kind> {
     let is_scarce = |words: &str| {
         status
             .hosts
@@ -110,7 +110,10 @@ pub fn scarce_kinds(status: &Status) -> Vec<Kind> {
 }
 
 /// Returns why the cluster needs a process. `status` is an error if there is none.
-pub fn check_spare(process: Process<'_>, status: Result<&Status, &str>) -> Result<(), String> {
+pub(crate) fn check_spare(
+    process: Process<'_>,
+    status: Result<&Status, &str>,
+) -> Result<(), String> {
     let status = status.and_then(|it| match it.hosts.is_empty() {
         true => Err("no dashboard of this version leads"),
         false => Ok(it),

@@ -9,8 +9,8 @@ mod plan;
 mod records;
 mod restore;
 
-pub use convert::run as convert;
-pub use file::read as read_file;
+pub(crate) use convert::run as convert;
+pub(crate) use file::read as read_file;
 
 use anyhow::Context;
 use codis_coordinator::Named;
@@ -36,7 +36,7 @@ struct ListRow {
 ///
 /// # Errors
 /// The store cannot be read or written.
-pub async fn run(
+pub(crate) async fn run(
     client: VerboseClient,
     named: &Named,
     action: &StoreAction,

@@ -11,13 +11,13 @@ use serde_json::Value;
 use crate::changes::Changes;
 
 /// Returns true if the port rejected the call for a missing or wrong password.
-pub const fn is_locked(error: &ClientError) -> bool {
+pub(crate) const fn is_locked(error: &ClientError) -> bool {
     matches!(error, ClientError::Status { code: 401, .. })
 }
 
 /// An HTTP client; with `verbose` it logs each call to stderr.
 #[derive(Clone)]
-pub struct VerboseClient {
+pub(crate) struct VerboseClient {
     client: Client,
     verbose: bool,
     pub changes: Changes,
@@ -25,7 +25,7 @@ pub struct VerboseClient {
 
 impl VerboseClient {
     /// Calls through `client`; `verbose` logs each call to stderr.
-    pub const fn new(client: Client, verbose: bool, changes: Changes) -> Self {
+    pub(crate) const fn new(client: Client, verbose: bool, changes: Changes) -> Self {
         Self {
             client,
             verbose,
@@ -35,7 +35,7 @@ impl VerboseClient {
 
     /// Returns a client with another timeout for a whole call.
     #[must_use]
-    pub fn within(&self, limit: Duration) -> Self {
+    pub(crate) fn within(&self, limit: Duration) -> Self {
         Self {
             client: self.client.with_total_timeout(limit),
             ..self.clone()
@@ -44,7 +44,7 @@ impl VerboseClient {
 
     /// Returns a client that treats a response from stale records as an error.
     #[must_use]
-    pub fn fresh_only(&self) -> Self {
+    pub(crate) fn fresh_only(&self) -> Self {
         Self {
             client: self.client.fresh_only(),
             ..self.clone()
@@ -55,12 +55,16 @@ impl VerboseClient {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn get<T: DeserializeOwned>(&self, addr: &str, path: &str) -> Result<T, ClientError> {
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        addr: &str,
+        path: &str,
+    ) -> Result<T, ClientError> {
         self.log("GET", addr, path, self.client.get(addr, path).await)
     }
 
     /// Reads a page that is not JSON.
-    pub async fn get_text(&self, addr: &str, path: &str) -> Result<String, ClientError> {
+    pub(crate) async fn get_text(&self, addr: &str, path: &str) -> Result<String, ClientError> {
         self.log("GET", addr, path, self.client.get_text(addr, path).await)
     }
 
@@ -68,7 +72,11 @@ impl VerboseClient {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn put<T: DeserializeOwned>(&self, addr: &str, path: &str) -> Result<T, ClientError> {
+    pub(crate) async fn put<T: DeserializeOwned>(
+        &self,
+        addr: &str,
+        path: &str,
+    ) -> Result<T, ClientError> {
         self.log("PUT", addr, path, self.client.put(addr, path).await)
     }
 
@@ -76,7 +84,7 @@ impl VerboseClient {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn put_json<B: Serialize + ?Sized + Sync, T: DeserializeOwned>(
+    pub(crate) async fn put_json<B: Serialize + ?Sized + Sync, T: DeserializeOwned>(
         &self,
         addr: &str,
         path: &str,
@@ -91,7 +99,7 @@ impl VerboseClient {
     }
 
     /// Sends a change to a dashboard, and waits for the proxies.
-    pub async fn change(
+    pub(crate) async fn change(
         &self,
         addr: &str,
         xauth: &str,
@@ -104,7 +112,7 @@ impl VerboseClient {
     }
 
     /// `POST` with a JSON body.
-    pub async fn query<B: Serialize + Sync, T: DeserializeOwned>(
+    pub(crate) async fn query<B: Serialize + Sync, T: DeserializeOwned>(
         &self,
         addr: &str,
         path: &str,

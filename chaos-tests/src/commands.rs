@@ -26,7 +26,7 @@ use serde::Serialize;
 /// A drill found a violated guarantee.
 const EXIT_FAIL: u8 = 1;
 /// The command could not be run.
-pub const EXIT_ERROR: u8 = 2;
+pub(crate) const EXIT_ERROR: u8 = 2;
 /// Stopped by a signal: 128 + SIGINT.
 const EXIT_INTERRUPTED: u8 = 130;
 
@@ -37,7 +37,7 @@ const EXIT_INTERRUPTED: u8 = 130;
 /// offline), 2 error, 130 interrupted.
 #[derive(Parser)]
 #[command(name = "codis-drill", version)]
-pub struct Cli {
+pub(crate) struct Cli {
     #[command(subcommand)]
     command: Command,
 }
@@ -158,7 +158,7 @@ impl ClusterArgs {
 }
 
 /// Runs a command.
-pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let progress = Progress::to_stderr();
     let is_up = matches!(cli.command, Command::Up { .. });
     let work = async {

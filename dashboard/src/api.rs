@@ -43,11 +43,11 @@ use crate::term::context::Context;
 use crate::term::standby::Standby;
 use crate::term::state::Audit;
 use call::{Authorized, Call};
-pub use guard::guard;
+pub(crate) use guard::guard;
 
 /// The current role of this dashboard.
 #[derive(Clone, Debug)]
-pub enum Role {
+pub(crate) enum Role {
     /// It has not yet tried to become the leader.
     Starting,
     /// Another dashboard is the leader, or there is none.
@@ -60,7 +60,7 @@ pub enum Role {
 
 /// The state behind the API, in any role. Clones share it.
 #[derive(Clone, Debug)]
-pub struct App {
+pub(crate) struct App {
     inner: Arc<Inner>,
 }
 
@@ -77,7 +77,7 @@ struct Inner {
 
 impl App {
     /// Creates the state of a dashboard that is not online yet.
-    pub fn new(
+    pub(crate) fn new(
         model: Topom,
         shutdown: Shutdown,
         log: telemetry::Handle,
@@ -99,37 +99,37 @@ impl App {
     }
 
     /// Sets the current role.
-    pub fn set_role(&self, role: Role) {
+    pub(crate) fn set_role(&self, role: Role) {
         self.inner.role.store(Arc::new(role));
     }
 
     /// Returns the current role.
-    pub fn role(&self) -> Arc<Role> {
+    pub(crate) fn role(&self) -> Arc<Role> {
         self.inner.role.load_full()
     }
 
     /// Returns the record that identifies this dashboard.
-    pub fn model(&self) -> &Topom {
+    pub(crate) fn model(&self) -> &Topom {
         &self.inner.model
     }
 
     /// Returns the counters.
-    pub fn counters(&self) -> &Counters {
+    pub(crate) fn counters(&self) -> &Counters {
         &self.inner.counters
     }
 
     /// Returns the audit log.
-    pub fn audit(&self) -> &AuditLog {
+    pub(crate) fn audit(&self) -> &AuditLog {
         &self.inner.audit
     }
 
     /// Returns the context of the current term, if this dashboard is the leader.
-    pub fn leading(&self) -> Option<Arc<Context>> {
+    pub(crate) fn leading(&self) -> Option<Arc<Context>> {
         self.context().ok()
     }
 
     /// Returns the reason as an error if calls would be refused now.
-    pub fn readiness(&self) -> Result<(), String> {
+    pub(crate) fn readiness(&self) -> Result<(), String> {
         match &*self.role() {
             Role::Standby(standby) => standby.readiness(),
             Role::Starting | Role::Leading(_) | Role::Closed => self
@@ -164,7 +164,7 @@ impl App {
 type Reply = Result<Response, Failure>;
 
 /// Builds the router with all routes.
-pub fn router(app: App) -> Router {
+pub(crate) fn router(app: App) -> Router {
     let api = Router::new()
         .merge(open::routes())
         .route("/xping/{xauth}", get(async |_: Authorized| ok()))

@@ -1,9 +1,9 @@
 //! The settings, the store and small tools. Nothing here knows of leadership or of peers.
 
-pub mod config;
+pub(crate) mod config;
 pub(crate) mod counters;
-pub mod failure;
+pub(crate) mod failure;
 pub(crate) mod options;
-pub mod store;
-pub mod task_per_key;
-pub mod timer;
+pub(crate) mod store;
+pub(crate) mod task_per_key;
+pub(crate) mod timer;

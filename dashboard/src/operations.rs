@@ -7,7 +7,7 @@ pub(crate) mod key_search;
 pub(crate) mod maintenance;
 pub(crate) mod pins;
 pub(crate) mod promote;
-pub mod rebalance;
+pub(crate) mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod server_settings;
 pub(crate) mod spares;

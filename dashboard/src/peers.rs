@@ -2,12 +2,12 @@
 
 pub(crate) mod addresses;
 pub(crate) mod identities;
-pub mod keyspace;
+pub(crate) mod keyspace;
 pub(crate) mod memory;
-pub mod names;
-pub mod orders;
-pub mod servers;
-pub mod slot_copies;
+pub(crate) mod names;
+pub(crate) mod orders;
+pub(crate) mod servers;
+pub(crate) mod slot_copies;
 pub(crate) mod spare_marks;
 pub(crate) mod withheld;
 pub(crate) mod witnesses;

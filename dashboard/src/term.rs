@@ -3,16 +3,16 @@
 //! [`context`] joins the parts. [`state`] is the handle of the machine, and [`polls`] has the last
 //! answers of all peers. A dashboard without the [`lock`] is a [`standby`].
 
-pub mod audit;
-pub mod claims;
-pub mod context;
+pub(crate) mod audit;
+pub(crate) mod claims;
+pub(crate) mod context;
 pub(crate) mod cuts;
 pub(crate) mod findings;
-pub mod lease;
-pub mod lock;
-pub mod polls;
+pub(crate) mod lease;
+pub(crate) mod lock;
+pub(crate) mod polls;
 pub(crate) mod probes;
-pub mod proxies;
+pub(crate) mod proxies;
 pub(crate) mod scan;
-pub mod standby;
-pub mod state;
+pub(crate) mod standby;
+pub(crate) mod state;

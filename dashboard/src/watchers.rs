@@ -4,15 +4,15 @@
 
 pub(crate) mod backups;
 pub(crate) mod fsync;
-pub mod health;
+pub(crate) mod health;
 pub(crate) mod membership;
-pub mod migrations;
+pub(crate) mod migrations;
 pub(crate) mod parking;
 pub(crate) mod placement;
-pub mod pollers;
+pub(crate) mod pollers;
 pub(crate) mod replaced;
 pub(crate) mod replication;
-pub mod resync;
+pub(crate) mod resync;
 pub(crate) mod sentinels;
-pub mod stats;
+pub(crate) mod stats;
 mod visits;

@@ -66,7 +66,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 
 /// Where the files are.
 #[derive(Clone, Debug)]
-pub enum Assets {
+pub(crate) enum Assets {
     /// In this program.
     Embedded,
     /// Below this directory, whose path is canonical.
@@ -75,7 +75,7 @@ pub enum Assets {
 
 impl Assets {
     /// Returns the embedded page.
-    pub const fn embedded() -> Self {
+    pub(crate) const fn embedded() -> Self {
         Self::Embedded
     }
 
@@ -83,7 +83,7 @@ impl Assets {
     ///
     /// # Errors
     /// There is no `index.html` in the directory.
-    pub fn of_dir(dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn of_dir(dir: &Path) -> anyhow::Result<Self> {
         let index = dir.join(INDEX);
         anyhow::ensure!(
             index.is_file(),
@@ -97,7 +97,7 @@ impl Assets {
     }
 
     /// Returns the file for a request path, if there is one.
-    pub async fn find(&self, path: &str) -> Option<Response> {
+    pub(crate) async fn find(&self, path: &str) -> Option<Response> {
         let name = match path.trim_start_matches('/') {
             "" => INDEX,
             name => name,

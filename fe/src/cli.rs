@@ -35,7 +35,7 @@ const INPUT_BYTES_MAX: usize = 4096;
             .args(["dashboard_list", "version", "make_hash"])
     )
 )]
-pub struct Options {
+pub(crate) struct Options {
     /// Address to listen on, such as 0.0.0.0:18090
     #[arg(long, value_name = "ADDR", required_unless_present_any = ["version", "make_hash"])]
     pub listen: Option<String>,
@@ -115,7 +115,7 @@ impl Options {
     ///
     /// # Errors
     /// The password cannot be read.
-    pub fn guard(&self) -> anyhow::Result<Guard> {
+    pub(crate) fn guard(&self) -> anyhow::Result<Guard> {
         let hosts = self.admin_hosts.as_deref().unwrap_or_default();
         Ok(match self.users {
             Some(_) => Guard::new("", hosts).before_login(),
@@ -127,7 +127,7 @@ impl Options {
     ///
     /// # Errors
     /// The users or the password cannot be read.
-    pub fn login(&self) -> anyhow::Result<Option<Login>> {
+    pub(crate) fn login(&self) -> anyhow::Result<Option<Login>> {
         let proxy = self.user_header.clone().map(|header| TrustedProxy {
             header,
             addrs: self.trusted_proxies.clone(),

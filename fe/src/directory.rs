@@ -21,7 +21,7 @@ use super::list::{self, List};
 use super::serve::Counters;
 
 /// The age at which the table is read again.
-pub const FRESH: Duration = Duration::from_secs(5);
+pub(crate) const FRESH: Duration = Duration::from_secs(5);
 /// The least time between two reads for unknown names, which limits the coordinator's load.
 const MISS_PAUSE: Duration = Duration::from_millis(200);
 /// How long a caller waits for a read.
@@ -29,7 +29,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Where the products are listed.
 #[derive(Clone)]
-pub enum Source {
+pub(crate) enum Source {
     /// A file in the form that `codis-admin --dashboard-list` prints.
     File(PathBuf),
     /// A coordinator.
@@ -51,7 +51,7 @@ impl fmt::Display for Source {
 }
 
 /// Products by name, with the addresses of their dashboards: empty while there is none.
-pub type Dashboards = BTreeMap<String, String>;
+pub(crate) type Dashboards = BTreeMap<String, String>;
 
 #[derive(Default)]
 struct Table {
@@ -69,7 +69,7 @@ struct Table {
 }
 
 /// The table of products.
-pub struct Directory {
+pub(crate) struct Directory {
     source: Source,
     counters: Counters,
     table: Mutex<Table>,
@@ -77,7 +77,7 @@ pub struct Directory {
 
 impl Directory {
     /// Creates an empty table.
-    pub fn new(source: Source, counters: Counters) -> Self {
+    pub(crate) fn new(source: Source, counters: Counters) -> Self {
         Self {
             source,
             counters,
@@ -86,7 +86,7 @@ impl Directory {
     }
 
     /// All products, sorted.
-    pub async fn names(self: &Arc<Self>) -> Vec<String> {
+    pub(crate) async fn names(self: &Arc<Self>) -> Vec<String> {
         if self.age().is_none_or(|age| age >= FRESH) {
             self.refresh().await;
         }
@@ -94,7 +94,7 @@ impl Directory {
     }
 
     /// The address of a product's dashboard, empty when it has none; `None` for no such product.
-    pub async fn find(self: &Arc<Self>, name: &str) -> Option<String> {
+    pub(crate) async fn find(self: &Arc<Self>, name: &str) -> Option<String> {
         let known = |directory: &Self| directory.table().dashboards.get(name).cloned();
         let found = known(self).filter(|addr| !addr.is_empty());
         match self.age() {
@@ -105,7 +105,7 @@ impl Directory {
     }
 
     /// Reads the address again, after a dashboard was unreachable at the listed one.
-    pub async fn find_again(self: &Arc<Self>, name: &str) -> Option<String> {
+    pub(crate) async fn find_again(self: &Arc<Self>, name: &str) -> Option<String> {
         self.refresh_soon().await;
         self.table().dashboards.get(name).cloned()
     }
@@ -114,7 +114,7 @@ impl Directory {
     ///
     /// # Errors
     /// The reason why it has not.
-    pub fn readiness(&self) -> Result<(), String> {
+    pub(crate) fn readiness(&self) -> Result<(), String> {
         let table = self.table();
         if table.read_at.is_some() {
             return Ok(());
@@ -125,7 +125,7 @@ impl Directory {
 
     /// Like [`Self::readiness`], and reads the table again until that succeeds. A load balancer
     /// sends no request that would.
-    pub fn probe(self: &Arc<Self>) -> Result<(), String> {
+    pub(crate) fn probe(self: &Arc<Self>) -> Result<(), String> {
         self.readiness().inspect_err(|_| drop(self.reading()))
     }
 
@@ -139,7 +139,7 @@ impl Directory {
 
     /// Reads the table, or joins the read in progress. Waits until at most `WAIT_MAX` after the
     /// read began, so that a read that hangs delays only its first callers.
-    pub async fn refresh(self: &Arc<Self>) {
+    pub(crate) async fn refresh(self: &Arc<Self>) {
         let (began, mut reading) = self.reading();
         let left = WAIT_MAX.saturating_sub(began.elapsed());
         // The sender is dropped when the read succeeds or fails.

@@ -11,12 +11,14 @@
 //! With `--users`, every call passes through [`login`], which checks the caller's role and sends
 //! the caller's name to the dashboard.
 
-pub mod assets;
-pub mod cli;
-pub mod directory;
-pub mod list;
-pub mod login;
-pub mod run;
-pub mod serve;
+mod assets;
+mod cli;
+mod directory;
+mod list;
+mod login;
+mod run;
+mod serve;
 mod status;
 mod users;
+
+pub use cli::main;

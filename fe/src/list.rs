@@ -21,7 +21,7 @@ struct Row {
 
 /// The parsed file.
 #[derive(Debug, Default)]
-pub struct List {
+pub(crate) struct List {
     /// The products of all valid entries.
     pub dashboards: Dashboards,
     /// A warning for each invalid entry.
@@ -32,7 +32,7 @@ pub struct List {
 ///
 /// # Errors
 /// It cannot be read, or is not a list.
-pub fn load(file: &Path) -> anyhow::Result<List> {
+pub(crate) fn load(file: &Path) -> anyhow::Result<List> {
     let text = read_text(file).map_err(anyhow::Error::from);
     text.and_then(|text| parse(&text))
         .with_context(|| format!("cannot read {}", file.display()))

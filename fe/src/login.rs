@@ -37,7 +37,7 @@ const BODY_BYTES_MAX: usize = 4096;
 
 /// The header in which a reverse proxy names the user, and the addresses of that proxy.
 #[derive(Clone, Debug)]
-pub struct TrustedProxy {
+pub(crate) struct TrustedProxy {
     /// `--user-header`.
     pub header: HeaderName,
     /// `--trusted-proxies`.
@@ -46,7 +46,7 @@ pub struct TrustedProxy {
 
 /// The users and their sessions.
 #[derive(Debug)]
-pub struct Login {
+pub(crate) struct Login {
     file: PathBuf,
     proxy: Option<TrustedProxy>,
     /// The credentials for the dashboards, which users need not know.
@@ -75,7 +75,7 @@ impl Login {
     ///
     /// # Errors
     /// The users file cannot be read, has no user, or has an invalid line.
-    pub fn new(
+    pub(crate) fn new(
         file: PathBuf,
         proxy: Option<TrustedProxy>,
         dashboard_password: &str,

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    codis_fe::cli::main()
+    codis_fe::main()
 }

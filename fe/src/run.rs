@@ -18,7 +18,7 @@ use super::serve::{self, Counters, Fe};
 /// # Errors
 /// The port, the assets or the coordinator's address cannot be used. An unreachable coordinator or
 /// an unreadable file is not an error: the read is retried.
-pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()> {
+pub(crate) async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()> {
     let shutdown = Shutdown::on_signals().context("cannot install signal handlers")?;
     let assets = match &options.assets_dir {
         Some(dir) => Assets::of_dir(dir)?,

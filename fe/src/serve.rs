@@ -32,7 +32,7 @@ const DIAL_MAX: Duration = Duration::from_secs(10);
 
 /// The counters of codis-fe. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Counters {
+pub(crate) struct Counters {
     /// Requests that a dashboard answered.
     pub forwarded: Counter,
     /// Requests that no dashboard answered.
@@ -47,7 +47,7 @@ pub struct Counters {
 
 impl Counters {
     /// Creates the counters and registers them with `metrics`.
-    pub fn register(metrics: &Metrics) -> Self {
+    pub(crate) fn register(metrics: &Metrics) -> Self {
         let counters = Self::default();
         metrics.counters([
             (
@@ -82,7 +82,7 @@ impl Counters {
 
 /// The state that all handlers share.
 #[derive(Clone, Debug)]
-pub struct Fe {
+pub(crate) struct Fe {
     directory: Arc<Directory>,
     assets: Assets,
     forwarder: Forwarder,
@@ -94,7 +94,7 @@ pub struct Fe {
 
 impl Fe {
     /// Creates a front end for the products in `directory`.
-    pub fn new(directory: Arc<Directory>, assets: Assets, counters: Counters) -> Self {
+    pub(crate) fn new(directory: Arc<Directory>, assets: Assets, counters: Counters) -> Self {
         Self {
             directory,
             assets,
@@ -109,13 +109,13 @@ impl Fe {
     /// Serves only the callers that `guard` admits. The caller's password is forwarded to the
     /// dashboards.
     #[must_use]
-    pub fn guarded(self, guard: Guard) -> Self {
+    pub(crate) fn guarded(self, guard: Guard) -> Self {
         Self { guard, ..self }
     }
 
     /// Requires a login for everything except the static files, `/live` and `/ready`.
     #[must_use]
-    pub fn with_login(self, login: Option<Login>) -> Self {
+    pub(crate) fn with_login(self, login: Option<Login>) -> Self {
         let login = login.map(Arc::new);
         Self { login, ..self }
     }
@@ -123,7 +123,7 @@ impl Fe {
 
 /// Builds the router. `standard` has the routes common to all daemons. A call with `?forward=`
 /// takes precedence over them, so a dashboard's metrics can be read through codis-fe too.
-pub fn router(fe: Fe, standard: Router) -> Guarded {
+pub(crate) fn router(fe: Fe, standard: Router) -> Guarded {
     let directory = fe.directory.clone();
     let guard = fe.guard.clone().with_records(move |host| {
         let dashboards = directory.dashboards();

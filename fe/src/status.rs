@@ -14,7 +14,7 @@ const READ_MAX: Duration = Duration::from_secs(3);
 
 /// A row of the start page.
 #[derive(Debug, Serialize)]
-pub struct Summary {
+pub(crate) struct Summary {
     product: String,
     findings: Vec<Finding>,
     groups: usize,
@@ -39,7 +39,7 @@ impl From<Status> for Summary {
 }
 
 /// Sorts the products: worst first, then by the number of findings and by name.
-pub fn sort(products: &mut [Summary]) {
+pub(crate) fn sort(products: &mut [Summary]) {
     products.sort_by_cached_key(|it| {
         let worst = it.findings.iter().map(|it| it.severity).max();
         (
@@ -57,7 +57,7 @@ struct Known {
 
 /// Reads the status from dashboards.
 #[derive(Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     client: Client,
     /// By product.
     known: Mutex<BTreeMap<String, Known>>,
@@ -82,7 +82,7 @@ impl Reader {
     ///
     /// # Errors
     /// The dashboard does not answer, or rejects the credentials.
-    pub async fn read(
+    pub(crate) async fn read(
         &self,
         product: &str,
         addr: &str,
@@ -120,7 +120,7 @@ impl Reader {
     }
 
     /// Returns the status of a product that could not be read.
-    pub fn unreadable(&self, product: &str, error: &ClientError) -> Status {
+    pub(crate) fn unreadable(&self, product: &str, error: &ClientError) -> Status {
         let mut known = self.known();
         let since = &mut known.entry(product.to_owned()).or_default().silent_since;
         let finding = match error {

@@ -16,7 +16,7 @@ const COST_MAX: u32 = 17;
 /// What a user may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Role {
+pub(crate) enum Role {
     /// Read everything.
     Viewer,
     /// Also change everything.
@@ -26,20 +26,20 @@ pub enum Role {
 /// A line of the file.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct User {
+pub(crate) struct User {
     /// The bcrypt hash of the password; `None` for a user that only a reverse proxy can name.
     pub hash: Option<String>,
     pub role: Role,
 }
 
 /// By name.
-pub type Users = BTreeMap<String, User>;
+pub(crate) type Users = BTreeMap<String, User>;
 
 /// Reads the file.
 ///
 /// # Errors
 /// It cannot be read, has no user, or has an invalid line.
-pub fn load(file: &Path) -> anyhow::Result<Users> {
+pub(crate) fn load(file: &Path) -> anyhow::Result<Users> {
     read(file).with_context(|| format!("--users={}", file.display()))
 }
 
@@ -47,7 +47,7 @@ pub fn load(file: &Path) -> anyhow::Result<Users> {
 ///
 /// # Errors
 /// As [`load`].
-pub fn check(file: &Path) -> anyhow::Result<()> {
+pub(crate) fn check(file: &Path) -> anyhow::Result<()> {
     let users = read(file).with_context(|| file.display().to_string())?;
     println!("{} is valid; users: {}", file.display(), users.len());
     Ok(())
@@ -118,7 +118,7 @@ fn parse_line(line: &str) -> anyhow::Result<(&str, User)> {
 ///
 /// # Errors
 /// The password is empty or too long.
-pub fn hash(password: &str) -> anyhow::Result<String> {
+pub(crate) fn hash(password: &str) -> anyhow::Result<String> {
     ensure!(
         (1..=PASSWORD_BYTES_MAX).contains(&password.len()),
         "the password must have 1 to {PASSWORD_BYTES_MAX} bytes"
@@ -127,7 +127,7 @@ pub fn hash(password: &str) -> anyhow::Result<String> {
 }
 
 /// Checks a password. It takes as long without a hash, so as not to reveal who has one.
-pub fn verify(password: &str, hash: Option<&str>) -> bool {
+pub(crate) fn verify(password: &str, hash: Option<&str>) -> bool {
     match hash {
         Some(hash) => bcrypt::verify(password, hash).unwrap_or(false),
         None => {

@@ -8,7 +8,7 @@ use crate::judge::Act;
 ///
 /// # Errors
 /// The dashboard refused or did not answer; in the latter case it may have acted.
-pub async fn carry_out(
+pub(crate) async fn carry_out(
     client: &Client,
     addr: &str,
     xauth: &str,

@@ -20,7 +20,7 @@ use crate::{watch, watchdog};
     mut_arg("tls_redis", |arg| arg.requires("server")),
     mut_arg("tls_http_auth_clients", |arg| arg.requires("listen"))
 )]
-pub struct Options {
+pub(crate) struct Options {
     /// Admin address of the dashboard; separate several with commas to try them in order
     #[arg(
         long,
@@ -52,7 +52,7 @@ pub struct Options {
 
 impl Options {
     /// Returns the time between health checks.
-    pub fn interval(&self) -> Duration {
+    pub(crate) fn interval(&self) -> Duration {
         Duration::from_secs(u64::from(self.interval))
     }
 }

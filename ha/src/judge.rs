@@ -17,7 +17,7 @@ mod line;
 #[cfg(test)]
 mod tests;
 
-pub use line::{Line, Mark};
+pub(crate) use line::{Line, Mark};
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,12 +30,12 @@ use crate::probe::ProbeResults;
 use history::History;
 
 /// Consecutive polls that a master must miss to be considered dead.
-pub const SAMPLES_MIN: u32 = 3;
+pub(crate) const SAMPLES_MIN: u32 = 3;
 
 /// A request to the dashboard.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
+pub(crate) enum Act {
     /// Makes a replica the master of its group.
     Promote { group: u32, candidate: String },
     /// Makes a server replicate its group's master.
@@ -44,7 +44,7 @@ pub enum Act {
 
 /// The result of one health check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
+pub(crate) struct Judgement {
     /// The action to take, if any.
     pub act: Option<Act>,
     /// Why apparent problems are left alone, each with advice.
@@ -53,14 +53,14 @@ pub struct Judgement {
 
 /// Decides on actions, using the history of earlier checks.
 #[derive(Clone, Debug)]
-pub struct Judge {
+pub(crate) struct Judge {
     interval: Duration,
     history: History,
 }
 
 impl Judge {
     /// Creates a judge for statistics that are read once per `interval`.
-    pub fn new(interval: Duration) -> Self {
+    pub(crate) fn new(interval: Duration) -> Self {
         Self {
             interval,
             history: History::default(),
@@ -68,24 +68,24 @@ impl Judge {
     }
 
     /// Records new statistics. Returns a status line for each proxy and server.
-    pub fn handle_stats(&mut self, now: Time, stats: &Stats) -> Vec<Line> {
+    pub(crate) fn handle_stats(&mut self, now: Time, stats: &Stats) -> Vec<Line> {
         self.history.handle_stats(now, stats);
         line::lines(stats)
     }
 
     /// Records that the dashboard did not answer, which resets the counts of consecutive polls.
-    pub fn handle_silence(&mut self) {
+    pub(crate) fn handle_silence(&mut self) {
         self.history.forget_samples();
     }
 
     /// Records that an action was requested. Repeats of the same action back off.
-    pub fn handle_acted(&mut self, now: Time, act: &Act) {
+    pub(crate) fn handle_acted(&mut self, now: Time, act: &Act) {
         self.history.handle_acted(now, act);
     }
 
     /// Records that an action failed. If the candidate refused it, another candidate is tried next;
     /// any other failure is no reason to skip the one with the most data.
-    pub fn handle_failed(&mut self, act: &Act, why: &str) {
+    pub(crate) fn handle_failed(&mut self, act: &Act, why: &str) {
         match act {
             Act::Promote { candidate, .. } if why.contains(&did_not_lead(candidate)) => {
                 self.history.handle_refused(candidate);
@@ -95,14 +95,14 @@ impl Judge {
     }
 
     /// Returns the servers that codis-ha must probe itself before it decides.
-    pub fn suspects(&self, stats: &Stats) -> BTreeSet<String> {
+    pub(crate) fn suspects(&self, stats: &Stats) -> BTreeSet<String> {
         let dead = stats.group.models.iter().filter(|g| self.is_dead(g));
         dead.flat_map(|group| group.servers.iter().map(|server| server.addr.clone()))
             .collect()
     }
 
     /// Decides on the latest statistics. `probed` has the probe results of the [`Self::suspects`].
-    pub fn decide(&self, now: Time, stats: &Stats, probed: &ProbeResults) -> Judgement {
+    pub(crate) fn decide(&self, now: Time, stats: &Stats, probed: &ProbeResults) -> Judgement {
         let mut why_not = Vec::new();
         let groups = &stats.group.models;
         let dead: Vec<&Group> = groups.iter().filter(|group| self.is_dead(group)).collect();

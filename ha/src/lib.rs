@@ -14,9 +14,11 @@
 
 #![forbid(unsafe_code)]
 
-pub mod act;
-pub mod cli;
-pub mod judge;
-pub mod probe;
-pub mod watch;
-pub mod watchdog;
+mod act;
+mod cli;
+mod judge;
+mod probe;
+mod watch;
+mod watchdog;
+
+pub use cli::main;

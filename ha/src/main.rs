@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    codis_ha::cli::main()
+    codis_ha::main()
 }

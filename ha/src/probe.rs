@@ -15,10 +15,10 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const TRIES: u32 = 2;
 
 /// Whether each server replied to our probe, even with an error.
-pub type ProbeResults = BTreeMap<String, bool>;
+pub(crate) type ProbeResults = BTreeMap<String, bool>;
 
 /// Probes all `servers` concurrently.
-pub async fn ask(servers: impl IntoIterator<Item = String>) -> ProbeResults {
+pub(crate) async fn ask(servers: impl IntoIterator<Item = String>) -> ProbeResults {
     let mut asked = JoinSet::new();
     for addr in servers {
         asked.spawn(async move {

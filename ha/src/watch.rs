@@ -63,7 +63,7 @@ impl Counters {
 ///
 /// # Errors
 /// The `--listen` address cannot be bound.
-pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()> {
+pub(crate) async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()> {
     let shutdown = Shutdown::on_signals().context("install signal handlers")?;
     let metrics = Metrics::new("ha");
     let counters = Counters::register(&metrics);

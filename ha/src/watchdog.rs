@@ -27,7 +27,7 @@ const ZOOKEEPER_AUTH: Secret = Secret::of("CODIS_ZOOKEEPER_AUTH");
 /// The flags of the twemproxy watchdog that this one replaces.
 #[derive(clap::Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Watchdog of a server behind twemproxy")]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Redis server to watch, by the address that clients use
     #[arg(short = 'c', value_name = "HOST:PORT", requires = "node",
           conflicts_with_all = ["dashboard", "interval", "no_maintains", "log", "log_level"])]

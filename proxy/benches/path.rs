@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use codis_core::resp::{Limits, RequestScanner, encode_command};
-use codis_proxy::data::net::outgoing::Outgoing;
-use codis_proxy::data::reply::Reply;
-use codis_proxy::data::routing::split::{Kind, Split};
-use codis_proxy::data::session::ring::{Done, Meta, Ring};
+use codis_proxy::Outgoing;
+use codis_proxy::Reply;
+use codis_proxy::{Done, Meta, Ring};
+use codis_proxy::{Kind, Split};
 
 const PIPELINE: u64 = 32;
 

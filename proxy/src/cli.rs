@@ -49,7 +49,7 @@ const FILES_BESIDE_CLIENTS: u64 = 64;
             .args(["dashboard", "fillslots"])
     )
 )]
-pub struct Flags {
+pub(crate) struct Flags {
     /// What every daemon has
     #[command(flatten)]
     pub common: Common,
@@ -115,7 +115,7 @@ pub fn main() -> ExitCode {
 ///
 /// # Errors
 /// The settings are invalid; the error lists all problems.
-pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
+pub(crate) fn settings(flags: &Flags) -> anyhow::Result<Settings> {
     let mut document = flags.common.document()?;
     if let Some(name) = &flags.product_name {
         document.set("--product_name", "product_name", name);

@@ -6,28 +6,28 @@
 //! Neither waits for a backend while holding the route state lock, and a fill waits for another
 //! only if they share a slot ([`fill_queue`]).
 
-pub mod admin;
-pub mod cache;
+pub(crate) mod admin;
+pub(crate) mod cache;
 mod cut;
 pub(crate) mod discovery;
 mod fill;
-pub mod fill_order;
-pub mod fill_queue;
-pub mod info;
+pub(crate) mod fill_order;
+pub(crate) mod fill_queue;
+pub(crate) mod info;
 mod inspect;
-pub mod jodis;
-pub mod leases;
-pub mod metrics;
-pub mod online;
+pub(crate) mod jodis;
+pub(crate) mod leases;
+pub(crate) mod metrics;
+pub(crate) mod online;
 mod overloads;
 pub(crate) mod peers;
 mod probes;
-pub mod prometheus;
-pub mod readiness;
-pub mod report;
-pub mod sentinels;
-pub mod slowlog;
-pub mod snapshot;
+pub(crate) mod prometheus;
+pub(crate) mod readiness;
+pub(crate) mod report;
+pub(crate) mod sentinels;
+pub(crate) mod slowlog;
+pub(crate) mod snapshot;
 mod witness;
 
 use std::collections::BTreeMap;
@@ -229,7 +229,7 @@ impl Control {
     ///
     /// # Errors
     /// The secret is wrong.
-    pub fn check_xauth(&self, given: &str) -> Result<(), Error> {
+    pub(crate) fn check_xauth(&self, given: &str) -> Result<(), Error> {
         if self.xauths.iter().any(|it| it == given) {
             Ok(())
         } else {
@@ -242,7 +242,7 @@ impl Control {
     }
 
     /// Returns how many calls from former leaders were refused.
-    pub fn stale_calls(&self) -> u64 {
+    pub(crate) fn stale_calls(&self) -> u64 {
         self.stale_calls.load(Ordering::Relaxed)
     }
 
@@ -251,7 +251,7 @@ impl Control {
     ///
     /// # Errors
     /// A dashboard with a higher term has called before.
-    pub fn check_term(&self, path: &str, claimed: Term) -> Result<(), Error> {
+    pub(crate) fn check_term(&self, path: &str, claimed: Term) -> Result<(), Error> {
         if !self.has_xauth(path) {
             return Ok(());
         }
@@ -290,13 +290,13 @@ impl Control {
     }
 
     /// Whether any slot has an owner.
-    pub fn is_filled(&self) -> bool {
+    pub(crate) fn is_filled(&self) -> bool {
         let table = self.shared.table.load();
         table.routes.iter().any(|route| route.master.is_some())
     }
 
     /// Whether clients are served.
-    pub fn is_online(&self) -> bool {
+    pub(crate) fn is_online(&self) -> bool {
         self.shared.online.load(Ordering::Relaxed)
     }
 
@@ -327,13 +327,13 @@ impl Control {
     }
 
     /// Records a dashboard's confirmation that the routes were current after this many stalls.
-    pub fn lift_fence(&self, stalls: u64) {
+    pub(crate) fn lift_fence(&self, stalls: u64) {
         self.shared.fence.lift(stalls);
         self.shared.wake_workers();
     }
 
     /// Sets the product's number of replicas that must have a write before it is acknowledged.
-    pub fn set_write_ack(&self, replicas: u16) {
+    pub(crate) fn set_write_ack(&self, replicas: u16) {
         let before = self
             .shared
             .product_write_ack
@@ -384,7 +384,7 @@ impl Control {
     }
 
     /// Sets the groups that sentinels currently monitor.
-    pub fn set_monitored(&self, groups: std::collections::BTreeSet<u32>) {
+    pub(crate) fn set_monitored(&self, groups: std::collections::BTreeSet<u32>) {
         self.route_state().set_monitored(groups);
     }
 
@@ -417,7 +417,7 @@ impl Control {
     }
 
     /// Returns the full overview of this proxy.
-    pub fn overview(&self) -> ProxyOverview {
+    pub(crate) fn overview(&self) -> ProxyOverview {
         ProxyOverview {
             version: build::version(),
             compile: build::compile(),

@@ -20,19 +20,19 @@
 //! [`request::ReplyHandler`], and `Reroute` for a request that lost its connection. No task, lock
 //! or allocation is spent on a plain request.
 
-pub mod backend;
-pub mod client;
-pub mod commands;
+pub(crate) mod backend;
+pub(crate) mod client;
+pub(crate) mod commands;
 pub(crate) mod jobs;
-pub mod net;
+pub(crate) mod net;
 pub(crate) mod pubsub;
-pub mod reply;
-pub mod request;
-pub mod routing;
-pub mod session;
-pub mod shared;
-pub mod stats;
-pub mod worker;
+pub(crate) mod reply;
+pub(crate) mod request;
+pub(crate) mod routing;
+pub(crate) mod session;
+pub(crate) mod shared;
+pub(crate) mod stats;
+pub(crate) mod worker;
 
 pub(crate) use self::client::listen::files_for_clients;
-pub use self::request::raw;
+pub(crate) use self::request::raw;

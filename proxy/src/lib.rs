@@ -6,10 +6,20 @@
 
 #![deny(unsafe_code)]
 
-pub mod cli;
-pub mod control;
-pub mod data;
+mod cli;
+mod control;
+mod data;
 pub mod fuzzing;
-pub mod route;
-pub mod run;
-pub mod settings;
+mod route;
+mod run;
+mod settings;
+
+pub use cli::main;
+// For the tests, the benchmarks and the fuzz targets.
+pub use data::net::outgoing::Outgoing;
+pub use data::reply::Reply;
+pub use data::routing::split::{Kind, Split};
+pub use data::session::ring::{Done, Meta, Ring};
+pub use data::stats::metrics::LinkMetrics;
+pub use run::{Options, Proxy};
+pub use settings::{CrossSlots, Multi, Settings};

@@ -10,7 +10,7 @@ mod set;
 mod table;
 mod write_lease;
 
-pub use route_state::{Problem, RouteState};
-pub use set::{SlotSet, WORDS as SLOT_WORDS};
-pub use table::{BackendId, Hold, Method, Migration, Route, Table};
-pub use write_lease::WriteLease;
+pub(crate) use route_state::{Problem, RouteState};
+pub(crate) use set::{SlotSet, WORDS as SLOT_WORDS};
+pub(crate) use table::{BackendId, Hold, Method, Migration, Route, Table};
+pub(crate) use write_lease::WriteLease;

@@ -1,7 +1,7 @@
 //! Starting and stopping a proxy: listeners, worker threads, control side.
 
-pub mod handover;
-pub mod inherit;
+pub(crate) mod handover;
+pub(crate) mod inherit;
 mod workers;
 
 use std::fs;
@@ -28,9 +28,9 @@ use crate::data::net::socket::{self, Bound, Listener, Purpose, Wanted};
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::shared::{Shared, users};
 use crate::settings::Settings;
-pub use inherit::Inherited;
+pub(crate) use inherit::Inherited;
 use workers::WorkerPool;
-pub use workers::abort_when_a_worker_panics;
+pub(crate) use workers::abort_when_a_worker_panics;
 
 /// How long clients wait in the queue of an inherited socket for the proxy to come online. After
 /// that they get an error.

@@ -14,10 +14,10 @@ use codis_core::units::{ByteSize, TimeSpan};
 use codis_runtime::peer::Login;
 use serde::Serialize;
 
-pub use hold::{Failovers, HaHold, HoldNow};
-pub use read::ACKS_TOO_LATE;
-pub use sentinel_port::ProxySentinel;
-pub use tls::ProxyTls;
+pub(crate) use hold::{Failovers, HaHold, HoldNow};
+pub(crate) use read::ACKS_TOO_LATE;
+pub(crate) use sentinel_port::ProxySentinel;
+pub(crate) use tls::ProxyTls;
 
 use hold::HOLD_MAX;
 use validate::{
@@ -296,14 +296,14 @@ const fn seconds(count: i64) -> TimeSpan {
 
 impl Settings {
     /// Returns the proxy's login at the servers.
-    pub fn server_login(&self) -> Login {
+    pub(crate) fn server_login(&self) -> Login {
         let (user, password) = (&self.product_auth_user, &self.product_auth_pass);
         Login::of_product(user, password, &self.product_auth)
     }
 
     /// Returns the settings for reads.
     #[inline]
-    pub const fn reads(&self) -> ReadSettings {
+    pub(crate) const fn reads(&self) -> ReadSettings {
         ReadSettings {
             lease: self.ha_read_lease,
             ack: self.proxy_read_ack,
@@ -311,51 +311,51 @@ impl Settings {
     }
 
     /// Returns true if the operator has asked that no read is ever unconfirmed.
-    pub const fn demands_read_acks(&self) -> bool {
+    pub(crate) const fn demands_read_acks(&self) -> bool {
         matches!(self.proxy_read_ack, Some(true))
     }
 
     /// Returns true if reads may go to replicas.
-    pub const fn reads_replicas(&self) -> bool {
+    pub(crate) const fn reads_replicas(&self) -> bool {
         !self.backend_primary_only && !self.demands_read_acks()
     }
 
     /// Returns true if clients are users of `proxy_acl_file`.
-    pub const fn has_users(&self) -> bool {
+    pub(crate) const fn has_users(&self) -> bool {
         !self.proxy_acl_file.is_empty()
     }
 
     /// Returns true if there are neither users nor a password of clients.
-    pub const fn is_open(&self) -> bool {
+    pub(crate) const fn is_open(&self) -> bool {
         self.session_auth.is_empty() && !self.has_users()
     }
 
     /// Iterates over the names in `proxy_acl_script_users`.
-    pub fn script_users(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn script_users(&self) -> impl Iterator<Item = &str> {
         let names = self.proxy_acl_script_users.split([',', ' ']);
         names.filter(|name| !name.is_empty())
     }
 
     /// Returns the permissions of the client socket, if they are set.
-    pub fn unix_mode(&self) -> Option<u32> {
+    pub(crate) fn unix_mode(&self) -> Option<u32> {
         u32::from_str_radix(&self.proxy_unix_mode, 8).ok()
     }
 
     /// Returns true if replicas can confirm a write before its connection times out.
-    pub fn has_time_for_acks(&self) -> bool {
+    pub(crate) fn has_time_for_acks(&self) -> bool {
         let reply = self.backend_recv_timeout;
         reply <= ZERO || self.proxy_write_ack_timeout < reply
     }
 
     /// Returns the maximum number of connections per worker, backend and database.
-    pub fn lanes(&self) -> u16 {
+    pub(crate) fn lanes(&self) -> u16 {
         self.backend_primary_parallel
             .max(self.backend_replica_parallel)
             .max(1)
     }
 
     /// Returns the slow log threshold in microseconds; `u64::MAX` if the slow log is disabled.
-    pub fn slow_after(&self) -> u64 {
+    pub(crate) fn slow_after(&self) -> u64 {
         u64::try_from(self.slowlog_log_slower_than.nanos()).map_or(u64::MAX, |nanos| nanos / 1000)
     }
 }

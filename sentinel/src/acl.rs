@@ -12,21 +12,21 @@ use crate::port::table::{self, Spec};
 
 mod declare;
 mod file;
-pub mod settings;
+pub(crate) mod settings;
 
-pub use codis_acl::{
+pub(crate) use codis_acl::{
     DEFAULT, Denied, Digest, FileErrors, Log, Lost, PubsubDefault, RuleError, Selector, SetError,
     USERS_MAX, Unmatched, log,
 };
-pub use declare::{DeclarationError, Declared};
-pub use file::{parse as parse_file, text as file_text};
-pub use settings::{Settings, fingerprint};
+pub(crate) use declare::{DeclarationError, Declared};
+pub(crate) use file::{parse as parse_file, text as file_text};
+pub(crate) use settings::{Settings, fingerprint};
 
 /// A user of the sentinel.
-pub type User = codis_acl::User<Commands>;
+pub(crate) type User = codis_acl::User<Commands>;
 
 /// All users of the sentinel.
-pub type Users = codis_acl::Users<Commands>;
+pub(crate) type Users = codis_acl::Users<Commands>;
 
 /// The sentinel's command table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

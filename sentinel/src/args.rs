@@ -10,7 +10,7 @@ use codis_core::lex::quote;
 
 /// What the command line asks for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Invocation {
+pub(crate) enum Invocation {
     /// Print the version.
     Version,
     /// Print the help.
@@ -24,7 +24,7 @@ pub enum Invocation {
 /// The arguments of a normal start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Arguments {
+pub(crate) struct Arguments {
     pub file: Option<PathBuf>,
     /// Whether standard input is read after the file.
     pub stdin: bool,
@@ -37,7 +37,7 @@ pub struct Arguments {
 const CHECK: &str = "check-config";
 
 /// The text of `--help`.
-pub const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 Usage: codis-sentinel /path/to/sentinel.conf [options]
        codis-sentinel [FILE] - (read standard input as well; without FILE it needs --state-dir)
 
@@ -55,7 +55,7 @@ and must be writable, as must its directory.
 ";
 
 /// Parses the arguments after the program name. An error is a message for the user.
-pub fn parse(words: &[String]) -> Result<Invocation, String> {
+pub(crate) fn parse(words: &[String]) -> Result<Invocation, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words.first() {
         Some(&"-v" | &"--version") => return Ok(Invocation::Version),

@@ -14,22 +14,22 @@ use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
 
 use crate::acl::Users;
 
-pub mod directives;
+pub(crate) mod directives;
 mod foreign;
-pub mod hosts;
+pub(crate) mod hosts;
 mod included;
-pub mod layers;
-pub mod load;
-pub mod merge;
+pub(crate) mod layers;
+pub(crate) mod load;
+pub(crate) mod merge;
 mod options;
 mod redact;
-pub mod rewrite;
-pub mod server;
+pub(crate) mod rewrite;
+pub(crate) mod server;
 pub(crate) mod table;
 mod users;
 
-pub use codis_core::lex;
-pub use server::Server;
+pub(crate) use codis_core::lex;
+pub(crate) use server::Server;
 
 /// The directive for the notification script of the masters that have none of their own. No command
 /// changes it, so no state has it, and a rewrite only turns its line into an extension.
@@ -128,7 +128,7 @@ impl Globals {
 
 impl Config {
     /// Returns the host names of all masters, replicas and sentinels.
-    pub fn hosts(&self) -> BTreeSet<String> {
+    pub(crate) fn hosts(&self) -> BTreeSet<String> {
         let masters = self.masters.values();
         let addrs = masters.flat_map(|master| {
             let sentinels = master.sentinels.iter().map(|(_, addr)| addr);
@@ -140,7 +140,7 @@ impl Config {
     }
 
     /// Describes the first missing epoch line that every rewrite writes, if any.
-    pub fn missing_epochs(&self) -> Option<String> {
+    pub(crate) fn missing_epochs(&self) -> Option<String> {
         if !self.epochs_told.contains("") {
             return Some("there is no current-epoch".into());
         }
@@ -150,7 +150,7 @@ impl Config {
     }
 
     /// Returns the durable state from which the machine starts.
-    pub fn snapshot(&self, myid: SentinelId) -> Snapshot {
+    pub(crate) fn snapshot(&self, myid: SentinelId) -> Snapshot {
         Snapshot {
             myid,
             current_epoch: self.current_epoch,

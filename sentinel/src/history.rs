@@ -40,7 +40,7 @@ const MODE: u32 = 0o644;
 
 /// The records of recent failovers, and the task that writes them.
 #[derive(Debug)]
-pub struct History {
+pub(crate) struct History {
     /// Oldest first.
     records: VecDeque<Record>,
     /// The number of lines in the file.
@@ -59,7 +59,7 @@ enum Job {
 }
 
 /// Returns the path of the history file for a state file.
-pub fn path_beside(store: &Store) -> PathBuf {
+pub(crate) fn path_beside(store: &Store) -> PathBuf {
     match store.form {
         Form::State => store.path.with_file_name(STATE_DIR_FILE),
         Form::Operator => {
@@ -72,7 +72,7 @@ pub fn path_beside(store: &Store) -> PathBuf {
 
 impl History {
     /// Reads the file, if it exists, and spawns the writer task. Must be called within a runtime.
-    pub fn start(path: PathBuf, log: &Log) -> Self {
+    pub(crate) fn start(path: PathBuf, log: &Log) -> Self {
         let (read, lines, torn) = read(&path, log);
         let (jobs, receiver) = mpsc::channel(JOBS_MAX);
         let task = tokio::spawn(write_all(path, receiver, log.clone()));
@@ -91,7 +91,7 @@ impl History {
     }
 
     /// Stores a record and queues its write.
-    pub fn keep(&mut self, record: Record) {
+    pub(crate) fn keep(&mut self, record: Record) {
         insert(&mut self.records, record.clone());
         let whole = self.torn || self.lines >= LINES_MAX;
         let job = if whole {
@@ -113,20 +113,20 @@ impl History {
     }
 
     /// Returns the records of one master or of all, newest first.
-    pub fn newest<'a>(&'a self, name: Option<&'a str>) -> impl Iterator<Item = &'a Record> {
+    pub(crate) fn newest<'a>(&'a self, name: Option<&'a str>) -> impl Iterator<Item = &'a Record> {
         let wanted = move |it: &&Record| name.is_none_or(|name| it.name == name);
         self.records.iter().rev().filter(wanted)
     }
 
     /// Returns the last recorded failover that changed the master of `name`.
-    pub fn last_switch(&self, name: &str) -> Option<&Record> {
+    pub(crate) fn last_switch(&self, name: &str) -> Option<&Record> {
         let switched = |it: &&Record| it.outcome == "promoted" || it.outcome.starts_with("end");
         let mut named = self.records.iter().rev().filter(|it| it.name == name);
         named.find(switched)
     }
 
     /// Waits up to a second for pending writes.
-    pub async fn close(self) {
+    pub(crate) async fn close(self) {
         let written = async {
             if self.torn {
                 // If the task has ended, the write cannot be made.

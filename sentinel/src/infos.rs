@@ -12,13 +12,13 @@ const SERVERS_MAX: usize = 4096;
 
 /// A cache of INFO replies by server address.
 #[derive(Debug, Default)]
-pub struct Infos {
+pub(crate) struct Infos {
     by_addr: BTreeMap<Addr, (Time, Arc<Info>)>,
 }
 
 impl Infos {
     /// Stores a server's INFO.
-    pub fn keep(&mut self, addr: &Addr, now: Time, info: &Arc<Info>) {
+    pub(crate) fn keep(&mut self, addr: &Addr, now: Time, info: &Arc<Info>) {
         if self.by_addr.len() >= SERVERS_MAX && !self.by_addr.contains_key(addr) {
             let oldest = self.by_addr.iter().min_by_key(|(_, (at, _))| *at);
             if let Some(oldest) = oldest.map(|(addr, _)| addr.clone()) {
@@ -29,7 +29,7 @@ impl Infos {
     }
 
     /// Returns the arrival time and the text of a server's last INFO.
-    pub fn get(&self, addr: &Addr) -> Option<(Time, &str)> {
+    pub(crate) fn get(&self, addr: &Addr) -> Option<(Time, &str)> {
         let (at, info) = self.by_addr.get(addr)?;
         Some((*at, &info.text))
     }

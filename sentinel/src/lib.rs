@@ -6,27 +6,26 @@
 //! ([`tls`]) and the log ([`log`]). One task, the event loop in [`node`], owns the machine and
 //! executes its effects.
 
-pub mod acl;
-pub mod args;
-pub mod conf;
+mod acl;
+mod args;
+mod conf;
 pub mod fuzzing;
-pub use codis_core::glob;
-pub mod history;
-pub mod infos;
-pub mod links;
-pub mod log;
-pub mod metrics;
-pub mod node;
-pub mod port;
-pub mod process;
-pub mod pubsub;
-pub mod random;
-pub mod scripts;
-pub mod simulate;
-pub mod start;
-pub mod state;
-pub mod supervisor;
-pub use codis_runtime::tls;
-pub mod wall;
+mod history;
+mod infos;
+mod links;
+mod log;
+mod metrics;
+mod node;
+mod port;
+mod process;
+mod pubsub;
+mod random;
+mod scripts;
+mod simulate;
+mod start;
+mod state;
+mod supervisor;
+mod wall;
 
-pub use codis_runtime::resolver;
+pub use conf::load::Loader;
+pub use start::main;

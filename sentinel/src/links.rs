@@ -16,12 +16,12 @@ use codis_sentinel_proto::{Channel, Command, DisconnectReason, Input, Reply, Tcp
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
-pub mod command;
-pub mod connect;
+pub(crate) mod command;
+pub(crate) mod connect;
 mod fence;
-pub mod pubsub;
+pub(crate) mod pubsub;
 pub(crate) mod refusals;
-pub mod tls_log;
+pub(crate) mod tls_log;
 mod wire;
 
 use connect::Target;
@@ -44,7 +44,7 @@ type Key = (LinkId, Channel);
 
 /// A message from a connection task to the event loop.
 #[derive(Debug)]
-pub struct Report {
+pub(crate) struct Report {
     key: Key,
     connection: u64,
     news: News,
@@ -117,7 +117,7 @@ impl Reporter {
 
 /// The open connections of all links.
 #[derive(Debug)]
-pub struct Links {
+pub(crate) struct Links {
     open: BTreeMap<Key, Open>,
     reports: mpsc::Sender<Report>,
     last_connection: u64,
@@ -146,7 +146,7 @@ impl Drop for Open {
 
 impl Links {
     /// Creates an empty set of connections, and the receiver of their reports.
-    pub fn new() -> (Self, mpsc::Receiver<Report>) {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Report>) {
         let (reports, receiver) = mpsc::channel(REPORTS_LEN);
         let links = Self {
             open: BTreeMap::new(),
@@ -159,7 +159,7 @@ impl Links {
     }
 
     /// Opens a connection, closing any previous one on the same channel.
-    pub fn connect(&mut self, link: LinkId, channel: Channel, target: Target) {
+    pub(crate) fn connect(&mut self, link: LinkId, channel: Channel, target: Target) {
         self.connect_to(link, channel, target, None);
     }
 
@@ -201,12 +201,12 @@ impl Links {
     }
 
     /// Closes a connection.
-    pub fn disconnect(&mut self, link: LinkId, channel: Channel) {
+    pub(crate) fn disconnect(&mut self, link: LinkId, channel: Channel) {
         self.open.remove(&(link, channel));
     }
 
     /// Probes the host at the other end of a connection.
-    pub fn probe_host(&self, link: LinkId, channel: Channel) {
+    pub(crate) fn probe_host(&self, link: LinkId, channel: Channel) {
         if let Some(open) = self.open.get(&(link, channel)) {
             open.probes.notify_one();
         }
@@ -214,7 +214,7 @@ impl Links {
 
     /// Queues a command. If the connection cannot accept it, closes the connection and returns the
     /// input that reports this to the machine.
-    pub fn send(&mut self, link: LinkId, id: CommandId, command: &Command) -> Option<Input> {
+    pub(crate) fn send(&mut self, link: LinkId, id: CommandId, command: &Command) -> Option<Input> {
         let sections = self.sections.get(&link).copied().unwrap_or_default();
         self.queue(link, command.channel(), |renames| match command {
             Command::Info => command::encode_info(id, renames, sections),
@@ -223,7 +223,12 @@ impl Links {
     }
 
     /// Like [`Self::send`], for the promotion of a replica whose group has leases.
-    pub fn promote(&mut self, link: LinkId, id: CommandId, replaced: Tenure) -> Option<Input> {
+    pub(crate) fn promote(
+        &mut self,
+        link: LinkId,
+        id: CommandId,
+        replaced: Tenure,
+    ) -> Option<Input> {
         self.queue(link, Channel::Command, |renames| {
             command::promotion(id, renames, &replaced.to_string())
         })
@@ -282,7 +287,7 @@ impl Links {
 
     /// Converts a report to an input for the machine; `None` if its connection has been replaced or
     /// closed.
-    pub fn input(&mut self, report: Report) -> Option<Input> {
+    pub(crate) fn input(&mut self, report: Report) -> Option<Input> {
         let Report {
             key,
             connection,
@@ -331,7 +336,7 @@ impl Links {
     }
 
     /// Returns a log message the first time that a server rejects the subscription.
-    pub fn refused_subscription(&mut self, report: &Report) -> Option<String> {
+    pub(crate) fn refused_subscription(&mut self, report: &Report) -> Option<String> {
         let News::Listens { error, .. } = &report.news else {
             return None;
         };
@@ -347,18 +352,18 @@ impl Links {
     }
 
     /// Returns the address of a link's command connection.
-    pub fn addr_of(&self, link: LinkId) -> Option<&Addr> {
+    pub(crate) fn addr_of(&self, link: LinkId) -> Option<&Addr> {
         self.open.get(&(link, Channel::Command)).map(|o| &o.addr)
     }
 
     /// Returns all links that have a command connection.
-    pub fn ids(&self) -> Vec<LinkId> {
+    pub(crate) fn ids(&self) -> Vec<LinkId> {
         let commands = self.open.keys().filter(|(_, c)| *c == Channel::Command);
         commands.map(|(link, _)| *link).collect()
     }
 
     /// Replaces the renamed commands of a link's server.
-    pub fn rename(&mut self, link: LinkId, renames: BTreeMap<String, String>) {
+    pub(crate) fn rename(&mut self, link: LinkId, renames: BTreeMap<String, String>) {
         for channel in [Channel::Command, Channel::Probe] {
             if let Some(open) = self.open.get_mut(&(link, channel)) {
                 open.renames.clone_from(&renames);
@@ -367,12 +372,12 @@ impl Links {
     }
 
     /// Returns the number of connections that are open or opening.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.open.len()
     }
 
     /// Returns true if there is no connection.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use codis_runtime::telemetry::one_line;
 use jiff::Zoned;
 
-pub mod syslog;
+pub(crate) mod syslog;
 
 use syslog::Syslog;
 
@@ -46,7 +46,7 @@ pub enum Level {
 
 impl Level {
     /// Parses a `loglevel` value, ignoring case.
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Some(match name.to_ascii_lowercase().as_str() {
             "debug" => Self::Debug,
             "verbose" => Self::Verbose,
@@ -58,7 +58,7 @@ impl Level {
     }
 
     /// Returns the `loglevel` value of this level.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Debug => "debug",
             Self::Verbose => "verbose",
@@ -80,7 +80,7 @@ impl Level {
 
 /// A handle to the log; cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Log {
+pub(crate) struct Log {
     queue: SyncSender<Order>,
     /// A [`Level`] as a number; shared by all handles.
     threshold: Arc<AtomicU8>,
@@ -89,7 +89,7 @@ pub struct Log {
 
 /// Stops the log when dropped, after waiting up to a second for queued lines.
 #[derive(Debug)]
-pub struct Guard {
+pub(crate) struct Guard {
     queue: SyncSender<Order>,
     thread: Option<JoinHandle<()>>,
 }
@@ -108,7 +108,7 @@ enum Order {
 }
 
 /// Starts the log. Lines go to `path`, or to standard output without one, and also to `syslog`.
-pub fn start(
+pub(crate) fn start(
     path: Option<&Path>,
     threshold: Level,
     syslog: Option<Syslog>,
@@ -136,12 +136,12 @@ pub fn start(
 
 impl Log {
     /// Sets the lowest level that is written.
-    pub fn set_threshold(&self, threshold: Level) {
+    pub(crate) fn set_threshold(&self, threshold: Level) {
         self.threshold.store(threshold as u8, Ordering::Relaxed);
     }
 
     /// Writes one line.
-    pub fn write(&self, level: Level, text: &str) {
+    pub(crate) fn write(&self, level: Level, text: &str) {
         if (level as u8) < self.threshold.load(Ordering::Relaxed) {
             return;
         }
@@ -152,22 +152,22 @@ impl Log {
     }
 
     /// Writes one line at `warning`.
-    pub fn warning(&self, text: &str) {
+    pub(crate) fn warning(&self, text: &str) {
         self.write(Level::Warning, text);
     }
 
     /// Writes one line at `notice`.
-    pub fn notice(&self, text: &str) {
+    pub(crate) fn notice(&self, text: &str) {
         self.write(Level::Notice, text);
     }
 
     /// Writes one line at `debug`.
-    pub fn debug(&self, text: &str) {
+    pub(crate) fn debug(&self, text: &str) {
         self.write(Level::Debug, text);
     }
 
     /// Reopens the log file, for log rotation.
-    pub fn reopen(&self) {
+    pub(crate) fn reopen(&self) {
         // A full queue means that the writer is stuck, and could not reopen the file anyway.
         let _ = self.queue.try_send(Order::Reopen);
     }

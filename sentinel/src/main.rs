@@ -14,5 +14,5 @@ fn main() -> ExitCode {
         .skip(1)
         .map(|word| word.to_string_lossy().into_owned())
         .collect();
-    codis_sentinel::start::main(&words)
+    codis_sentinel::main(&words)
 }

@@ -10,11 +10,11 @@ use std::time::Duration;
 mod exporter;
 mod families;
 mod own;
-pub mod serve;
+pub(crate) mod serve;
 
 /// The event loop's state at the time of a scrape.
 #[derive(Clone, Debug, Default)]
-pub struct SentinelMetrics {
+pub(crate) struct SentinelMetrics {
     /// The monitored masters.
     pub masters: Vec<MasterMetrics>,
     /// True while in TILT.
@@ -54,7 +54,7 @@ pub struct SentinelMetrics {
 /// The metrics of one master.
 #[derive(Clone, Debug, Default)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct MasterMetrics {
+pub(crate) struct MasterMetrics {
     pub name: String,
     /// Its address, as `ip:port`.
     pub addr: String,
@@ -86,7 +86,7 @@ pub struct MasterMetrics {
 
 /// A failover that changed a master's address.
 #[derive(Clone, Debug, Default)]
-pub struct LastFailover {
+pub(crate) struct LastFailover {
     /// When it began, as Unix time.
     pub start: Duration,
     /// The time from the start until each stage was first reached.

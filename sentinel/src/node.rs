@@ -28,12 +28,12 @@ use crate::port::commands::{self, Context, Outcome, Standing};
 use crate::port::{Answer, Call, Request, Shared};
 use crate::process::Process;
 use crate::pubsub::{Hub, SessionId};
-use crate::resolver::{self, Resolver};
 use crate::scripts::{self, Scripts};
 use crate::simulate::Simulated;
 use crate::state::{Persisted, Writer};
 use crate::supervisor::Supervisor;
-use crate::tls::Tls;
+use codis_runtime::resolver::{self, Resolver};
+use codis_runtime::tls::Tls;
 use codis_sentinel_proto::epochs;
 
 mod deferred;
@@ -51,7 +51,7 @@ const EVENTS_IN_A_ROW: usize = 64;
 
 /// Why the loop ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub(crate) enum End {
     /// A signal or a client requested it.
     Orderly,
     /// A simulated failure.
@@ -61,7 +61,7 @@ pub enum End {
 /// The components of the loop.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Parts {
+pub(crate) struct Parts {
     /// The origin of the machine's clock.
     pub origin: Instant,
     pub machine: Machine,
@@ -98,7 +98,7 @@ pub struct Parts {
 
 /// The state of the event loop.
 #[derive(Debug)]
-pub struct Node {
+pub(crate) struct Node {
     origin: Instant,
     machine: Machine,
     globals: Globals,
@@ -145,7 +145,7 @@ struct Inlets {
 }
 
 /// Runs until shutdown.
-pub async fn run(parts: Parts) -> End {
+pub(crate) async fn run(parts: Parts) -> End {
     let (links, link_reports) = Links::new();
     let (scripts, script_reports) = Scripts::new();
     let (prober, probes) = mpsc::channel(1);

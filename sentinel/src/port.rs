@@ -16,28 +16,28 @@ use crate::pubsub::{Count, SessionId};
 use access::Access;
 use outbox::Outbox;
 use pause::Pause;
-pub use stats::Stats;
+pub(crate) use stats::Stats;
 
-pub mod access;
-pub mod clients;
-pub mod commands;
-pub mod listen;
-pub mod outbox;
-pub mod pause;
-pub mod render;
-pub mod requests;
-pub mod server;
-pub mod session;
-pub mod stats;
-pub mod table;
+pub(crate) mod access;
+pub(crate) mod clients;
+pub(crate) mod commands;
+pub(crate) mod listen;
+pub(crate) mod outbox;
+pub(crate) mod pause;
+pub(crate) mod render;
+pub(crate) mod requests;
+pub(crate) mod server;
+pub(crate) mod session;
+pub(crate) mod stats;
+pub(crate) mod table;
 
 /// The capacity of the request queue to the event loop.
-pub const REQUESTS_LEN: usize = 1024;
+pub(crate) const REQUESTS_LEN: usize = 1024;
 
 /// What a session sends to the event loop.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub enum Call {
+pub(crate) enum Call {
     /// A request that waits for its answer.
     Request(Request),
     /// Replace all users with those loaded by `ACL LOAD`.
@@ -56,7 +56,7 @@ pub enum Call {
 
 /// A request that the session cannot answer by itself.
 #[derive(Debug)]
-pub struct Request {
+pub(crate) struct Request {
     /// The requesting session.
     pub session: SessionId,
     /// Where to send messages if it subscribes.
@@ -69,7 +69,7 @@ pub struct Request {
 
 /// The answer to a request.
 #[derive(Debug)]
-pub struct Answer {
+pub(crate) struct Answer {
     /// One reply, or one per channel for a subscription command.
     pub values: Vec<Value>,
     /// The session's new subscription counts; `None` if they did not change.
@@ -81,7 +81,7 @@ pub struct Answer {
 impl Answer {
     /// Returns an answer that closes the session without a reply, used once the event loop has
     /// ended.
-    pub fn closing() -> Self {
+    pub(crate) fn closing() -> Self {
         Self {
             values: Vec::new(),
             subscriptions: None,
@@ -103,7 +103,7 @@ impl From<Value> for Answer {
 /// The state shared by all sessions.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Shared {
+pub(crate) struct Shared {
     /// The ACL users and log.
     pub access: Access,
     /// The password for connections to other sentinels, if `sentinel-pass` is not set.
@@ -131,19 +131,19 @@ pub struct Shared {
 
 impl Shared {
     /// Locks the session list. Poisoning is ignored: a panic cannot leave the list inconsistent.
-    pub fn clients(&self) -> std::sync::MutexGuard<'_, clients::Clients> {
+    pub(crate) fn clients(&self) -> std::sync::MutexGuard<'_, clients::Clients> {
         let locked = self.clients.lock();
         locked.unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Returns true if only loopback clients may connect.
-    pub fn is_protected(&self) -> bool {
+    pub(crate) fn is_protected(&self) -> bool {
         let needs_password = || !self.access.state().users.default_user().needs_no_password();
         self.protected && !needs_password()
     }
 
     /// Returns true if a user of this name exists.
-    pub fn has_user(&self, name: &str) -> bool {
+    pub(crate) fn has_user(&self, name: &str) -> bool {
         self.access.state().users.get(name).is_some()
     }
 }

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 /// The Redis version whose commands and messages are implemented. Clients enable features by it.
-pub const VERSION_COMPATIBLE: &str = "7.2.4";
+pub(crate) const VERSION_COMPATIBLE: &str = "7.2.4";
 
 /// The process facts that INFO reports.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Process {
+pub(crate) struct Process {
     /// Random for each run; not the id of the sentinel.
     pub run_id: String,
     /// The id of the sentinel.

@@ -9,33 +9,33 @@ use bytes::Bytes;
 use codis_core::resp::Value;
 
 use crate::acl::Lost;
-use crate::glob;
 use crate::port::outbox::Outbox;
+use codis_core::glob;
 
 /// The most channels and patterns per subscriber.
-pub const SUBSCRIPTIONS_MAX: usize = 1024;
+pub(crate) const SUBSCRIPTIONS_MAX: usize = 1024;
 
 /// A session's id, as `CLIENT ID` reports it.
-pub type SessionId = u64;
+pub(crate) type SessionId = u64;
 
 /// How many subscriptions a session has.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Count {
+pub(crate) struct Count {
     pub channels: usize,
     pub patterns: usize,
 }
 
 impl Count {
     /// Returns the total of channels and patterns.
-    pub const fn all(self) -> usize {
+    pub(crate) const fn all(self) -> usize {
         self.channels + self.patterns
     }
 }
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Channel names, from SUBSCRIBE.
     Channels,
     /// Glob patterns, from PSUBSCRIBE.
@@ -64,13 +64,13 @@ impl Subscriber {
 
 /// All subscribers.
 #[derive(Debug, Default)]
-pub struct Hub {
+pub(crate) struct Hub {
     subscribers: BTreeMap<SessionId, Subscriber>,
 }
 
 impl Hub {
     /// Subscribes a session. Returns one reply per name.
-    pub fn subscribe(
+    pub(crate) fn subscribe(
         &mut self,
         session: SessionId,
         outbox: &Arc<Outbox>,
@@ -107,7 +107,12 @@ impl Hub {
 
     /// Unsubscribes a session from `names`, or from everything of this kind if there are none.
     /// Returns one reply per name, and at least one.
-    pub fn unsubscribe(&mut self, session: SessionId, kind: Kind, names: &[Bytes]) -> Vec<Value> {
+    pub(crate) fn unsubscribe(
+        &mut self,
+        session: SessionId,
+        kind: Kind,
+        names: &[Bytes],
+    ) -> Vec<Value> {
         let word = match kind {
             Kind::Channels => "unsubscribe",
             Kind::Patterns => "punsubscribe",
@@ -143,7 +148,7 @@ impl Hub {
     }
 
     /// Returns a session's subscription counts.
-    pub fn count(&self, session: SessionId) -> Count {
+    pub(crate) fn count(&self, session: SessionId) -> Count {
         let subscriber = self.subscribers.get(&session);
         subscriber.map_or_else(Count::default, |s| Count {
             channels: s.channels.len(),
@@ -152,18 +157,18 @@ impl Hub {
     }
 
     /// Returns true if a session has a subscription whose permission was revoked.
-    pub fn is_concerned(&self, session: SessionId, lost: &Lost) -> bool {
+    pub(crate) fn is_concerned(&self, session: SessionId, lost: &Lost) -> bool {
         let subscriber = self.subscribers.get(&session);
         subscriber.is_some_and(|s| lost.concerns(s.channels.iter(), s.patterns.iter()))
     }
 
     /// Removes all subscriptions of a session.
-    pub fn forget(&mut self, session: SessionId) {
+    pub(crate) fn forget(&mut self, session: SessionId) {
         self.subscribers.remove(&session);
     }
 
     /// Returns the numbers of distinct subscribed channels and patterns.
-    pub fn totals(&self) -> (usize, usize) {
+    pub(crate) fn totals(&self) -> (usize, usize) {
         let all = self.subscribers.values();
         let channels: BTreeSet<&Bytes> = all.clone().flat_map(|s| &s.channels).collect();
         let patterns: BTreeSet<&Bytes> = all.flat_map(|s| &s.patterns).collect();
@@ -172,7 +177,7 @@ impl Hub {
 
     /// Sends a message to the matching subscribers. Returns how many were disconnected for being
     /// too slow.
-    pub fn publish(&mut self, channel: &str, payload: &str) -> usize {
+    pub(crate) fn publish(&mut self, channel: &str, payload: &str) -> usize {
         let mut slow = Vec::new();
         let now = Instant::now();
         let bulk = |text: &str| Value::bulk(text.to_owned().into_bytes());

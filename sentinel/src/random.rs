@@ -8,14 +8,14 @@ pub(crate) fn fill(buffer: &mut [u8]) -> io::Result<()> {
 }
 
 /// Returns `bytes` random bytes as lower-case hex.
-pub fn hex(bytes: usize) -> io::Result<String> {
+pub(crate) fn hex(bytes: usize) -> io::Result<String> {
     let mut buffer = vec![0; bytes];
     fill(&mut buffer)?;
     Ok(::hex::encode(buffer))
 }
 
 /// Returns a random seed for a generator.
-pub fn seed() -> io::Result<u64> {
+pub(crate) fn seed() -> io::Result<u64> {
     let mut buffer = [0; 8];
     fill(&mut buffer)?;
     Ok(u64::from_le_bytes(buffer))

@@ -12,11 +12,11 @@ use codis_sentinel_proto::event::{Event, Level};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-pub mod record;
+pub(crate) mod record;
 mod run;
 
 use run::{Ending, News};
-pub use run::{Report, keep_descriptors};
+pub(crate) use run::{Report, keep_descriptors};
 
 /// The most jobs in the queue, including running ones.
 const QUEUE_LEN: usize = 256;
@@ -36,7 +36,7 @@ const NO_PROCESS_PAUSE: Duration = Duration::from_millis(100);
 
 /// The script timeouts that `SENTINEL DEBUG` can change. Each is more than 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// `script-max-runtime`: a script that runs longer is killed.
     pub runtime_max: Duration,
     /// `script-retry-delay`: the delay before the first retry; it doubles with each further one.
@@ -54,7 +54,7 @@ impl Default for Limits {
 
 /// A script invocation.
 #[derive(Clone, Debug, Default)]
-pub struct Order {
+pub(crate) struct Order {
     /// Path and arguments.
     pub argv: Vec<String>,
     /// The script's standard input, at most [`record::BYTES_MAX`] bytes.
@@ -111,7 +111,7 @@ impl Job {
 
 /// A job, for PENDING-SCRIPTS.
 #[derive(Debug, PartialEq, Eq)]
-pub struct JobView<'a> {
+pub(crate) struct JobView<'a> {
     /// Path and arguments.
     pub argv: &'a [String],
     /// The process id and run time; `None` while the job is queued.
@@ -124,7 +124,7 @@ pub struct JobView<'a> {
 
 /// The queue of jobs.
 #[derive(Debug)]
-pub struct Scripts {
+pub(crate) struct Scripts {
     /// The limits in effect.
     pub limits: Limits,
     jobs: VecDeque<Job>,
@@ -134,7 +134,7 @@ pub struct Scripts {
 
 impl Scripts {
     /// Creates an empty queue, and the receiver of the scripts' reports.
-    pub fn new() -> (Self, mpsc::Receiver<Report>) {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Report>) {
         let (reports, receiver) = mpsc::channel(RUNNING_MAX);
         let scripts = Self {
             limits: Limits::default(),
@@ -147,12 +147,12 @@ impl Scripts {
 
     /// Queues a notification script. It starts after a short delay, so that it does not slow a
     /// failover.
-    pub fn push_message(&mut self, order: Order) {
+    pub(crate) fn push_message(&mut self, order: Order) {
         self.push_at(Instant::now() + MESSAGE_PAUSE, order);
     }
 
     /// Queues a script to run now. If the queue is full, the oldest waiting job is dropped.
-    pub fn push(&mut self, order: Order) {
+    pub(crate) fn push(&mut self, order: Order) {
         self.push_at(Instant::now(), order);
     }
 
@@ -172,7 +172,7 @@ impl Scripts {
     }
 
     /// Kills the scripts that have timed out, and starts due ones while there are free slots.
-    pub fn advance(&mut self) -> Vec<Event> {
+    pub(crate) fn advance(&mut self) -> Vec<Event> {
         let now = Instant::now();
         let limits = self.limits;
         let mut events = Vec::new();
@@ -203,7 +203,7 @@ impl Scripts {
     }
 
     /// Returns when [`Self::advance`] must be called next.
-    pub fn next_due(&self) -> Option<Instant> {
+    pub(crate) fn next_due(&self) -> Option<Instant> {
         let has_room = self.running() < RUNNING_MAX;
         let at = |job: &Job| match job.state {
             State::Due(at) => has_room.then_some(at),
@@ -213,7 +213,7 @@ impl Scripts {
     }
 
     /// Handles a script's report. Returns the resulting events.
-    pub fn handle(&mut self, report: Report) -> Vec<Event> {
+    pub(crate) fn handle(&mut self, report: Report) -> Vec<Event> {
         let Report { job: id, news } = report;
         let Some(index) = self.jobs.iter().position(|job| job.id == id) else {
             return Vec::new();
@@ -231,12 +231,12 @@ impl Scripts {
     }
 
     /// Returns the number of running jobs.
-    pub fn running(&self) -> usize {
+    pub(crate) fn running(&self) -> usize {
         self.jobs.iter().filter(|job| job.runs()).count()
     }
 
     /// Iterates over the running and queued jobs.
-    pub fn jobs(&self) -> impl Iterator<Item = JobView<'_>> {
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = JobView<'_>> {
         let now = Instant::now();
         self.jobs.iter().map(move |job| {
             let (running, delay) = match job.state {

@@ -2,11 +2,11 @@
 //! test how the other sentinels react.
 
 /// Exit status of a simulated failure.
-pub const EXIT_STATUS: i32 = 99;
+pub(crate) const EXIT_STATUS: i32 = 99;
 
 /// The failures to simulate.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Simulated {
+pub(crate) struct Simulated {
     /// Exit after winning an election.
     pub after_election: bool,
     /// Exit after the promoted replica has become master.
@@ -15,7 +15,7 @@ pub struct Simulated {
 
 /// The reply to `SENTINEL SIMULATE-FAILURE`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reply {
+pub(crate) enum Reply {
     /// `OK`.
     Done,
     /// The list of [`Simulated::NAMES`], in reply to `HELP`.
@@ -24,15 +24,15 @@ pub enum Reply {
 
 /// The error for an unknown failure name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Unknown;
+pub(crate) struct Unknown;
 
 impl Simulated {
     /// The names of the failures.
-    pub const NAMES: [&str; 2] = ["crash-after-election", "crash-after-promotion"];
+    pub(crate) const NAMES: [&str; 2] = ["crash-after-election", "crash-after-promotion"];
 
     /// Replaces the enabled failures with those in `words`. Fails at an unknown word; the words
     /// before it stay in effect.
-    pub fn set(&mut self, words: &[String]) -> Result<Reply, Unknown> {
+    pub(crate) fn set(&mut self, words: &[String]) -> Result<Reply, Unknown> {
         *self = Self::default();
         for word in words {
             match word.to_ascii_lowercase().as_str() {
@@ -46,12 +46,12 @@ impl Simulated {
     }
 
     /// Returns the flags as INFO shows them.
-    pub fn bits(self) -> u8 {
+    pub(crate) fn bits(self) -> u8 {
         u8::from(self.after_election) + 2 * u8::from(self.after_promotion)
     }
 
     /// Returns true if the process must exit after this event.
-    pub fn strikes_at(self, event: &str) -> bool {
+    pub(crate) fn strikes_at(self, event: &str) -> bool {
         match event {
             "+elected-leader" => self.after_election,
             "+promoted-slave" => self.after_promotion,

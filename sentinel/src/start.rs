@@ -37,14 +37,14 @@ use crate::port::server::Hall;
 use crate::port::{REQUESTS_LEN, Shared, Stats, server};
 use crate::process::Process;
 use crate::random;
-use crate::resolver::{self, Resolver};
 use crate::scripts;
 use crate::simulate;
 use crate::state::lock::Refused;
 use crate::state::seal::Damaged;
 use crate::state::{Store, Writer};
 use crate::supervisor::Supervisor;
-use crate::tls::{self, Tls};
+use codis_runtime::resolver::{self, Resolver};
+use codis_runtime::tls::{self, Tls};
 
 mod check;
 mod files;

@@ -4,7 +4,7 @@
 //! thread, and reports which snapshot is on disk. A superseded snapshot is skipped, because the
 //! newer one contains it.
 
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -18,18 +18,18 @@ use tokio::sync::{mpsc, watch};
 use crate::conf::merge::merge;
 use crate::conf::rewrite::{Form, Line};
 
-pub mod lock;
-pub mod seal;
+pub(crate) mod lock;
+pub(crate) mod seal;
 
 use lock::{Lock, Refused};
 
 /// The name of the state file in a state directory.
-pub const STATE_FILE: &str = "sentinel-state.conf";
+pub(crate) const STATE_FILE: &str = "sentinel-state.conf";
 
 /// The locked file that holds the state.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Store {
+pub(crate) struct Store {
     pub path: PathBuf,
     /// Whether it is the operator's config file or a separate state file.
     pub form: Form,
@@ -43,7 +43,7 @@ impl Store {
     /// # Errors
     ///
     /// Fails if the file does not exist or is in use.
-    pub fn of_operator(path: &Path) -> Result<Self, Refused> {
+    pub(crate) fn of_operator(path: &Path) -> Result<Self, Refused> {
         Self::new(path.to_owned(), Form::Operator, path)
     }
 
@@ -52,7 +52,7 @@ impl Store {
     /// # Errors
     ///
     /// Fails if the directory cannot be created or is in use.
-    pub fn in_dir(dir: &Path) -> Result<Self, Refused> {
+    pub(crate) fn in_dir(dir: &Path) -> Result<Self, Refused> {
         fs::create_dir_all(dir)?;
         let store = Self::new(dir.join(STATE_FILE), Form::State, dir)?;
         for path in [store.path.clone(), seal::previous_path(&store.path)] {
@@ -67,7 +67,7 @@ impl Store {
     }
 
     /// Writes the lines to the file. They are on disk when this returns.
-    pub fn write(&self, lines: &[Line]) -> io::Result<()> {
+    pub(crate) fn write(&self, lines: &[Line]) -> io::Result<()> {
         match self.form {
             Form::State => {
                 let text = seal::seal(&merge("", lines, Form::State));
@@ -91,7 +91,7 @@ impl Store {
 
     /// Checks that the file is writable, and makes it durable. The previous run may have ended
     /// between a rename and its sync, and this run relies on what it has read.
-    pub fn check(&self) -> io::Result<()> {
+    pub(crate) fn check(&self) -> io::Result<()> {
         File::open(file::folder_of(&self.path))?.sync_all()?;
         match self.form {
             Form::Operator => OpenOptions::new().append(true).open(&self.path).map(drop),
@@ -132,7 +132,7 @@ fn keep_previous(path: &Path) -> io::Result<()> {
 /// # Errors
 ///
 /// Returns any I/O error. The file is never left partly written.
-pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     file::replace(path, content, file::PRIVATE, |new| {
         copy_mode(path, new.as_file())
     })
@@ -161,7 +161,7 @@ fn make_private(path: &Path) -> io::Result<()> {
 /// The result of a write.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Persisted {
+pub(crate) struct Persisted {
     pub id: PersistId,
     /// The error, if the snapshot is not on disk.
     pub result: io::Result<()>,
@@ -169,13 +169,13 @@ pub struct Persisted {
 
 /// Submits snapshots to the writer task.
 #[derive(Debug)]
-pub struct Writer {
+pub(crate) struct Writer {
     newest: watch::Sender<Option<(PersistId, Arc<[Line]>)>>,
 }
 
 impl Writer {
     /// Spawns the writer task. Its results arrive on the receiver.
-    pub fn start(store: Store) -> (Self, mpsc::Receiver<Persisted>) {
+    pub(crate) fn start(store: Store) -> (Self, mpsc::Receiver<Persisted>) {
         let (newest, jobs) = watch::channel(None);
         // One result at a time: the task waits until the loop receives it.
         let (results, receiver) = mpsc::channel(1);
@@ -184,7 +184,7 @@ impl Writer {
     }
 
     /// Submits a snapshot, replacing one that is still waiting.
-    pub fn write(&self, id: PersistId, lines: Vec<Line>) {
+    pub(crate) fn write(&self, id: PersistId, lines: Vec<Line>) {
         self.newest.send_replace(Some((id, lines.into())));
     }
 }

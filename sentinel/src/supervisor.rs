@@ -18,7 +18,7 @@ const UPSTART: &str = "UPSTART_JOB";
 /// The supervisor of this process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub enum Supervisor {
+pub(crate) enum Supervisor {
     Systemd,
     Upstart,
 }
@@ -26,7 +26,7 @@ pub enum Supervisor {
 impl Supervisor {
     /// Selects the supervisor from the `supervised` setting and the environment. Returns `None` if
     /// the environment shows none.
-    pub fn of(wanted: Supervised) -> Option<Self> {
+    pub(crate) fn of(wanted: Supervised) -> Option<Self> {
         let upstart = env::var_os(UPSTART).is_some();
         let systemd = env::var_os(SYSTEMD).is_some();
         match wanted {
@@ -41,7 +41,7 @@ impl Supervisor {
     /// # Errors
     ///
     /// Fails if the supervisor cannot be reached.
-    pub fn ready(self) -> io::Result<()> {
+    pub(crate) fn ready(self) -> io::Result<()> {
         match self {
             Self::Systemd => notify("STATUS=Ready to accept connections\nREADY=1\n"),
             // upstart waits for the process to stop itself, and then resumes it.
@@ -54,7 +54,7 @@ impl Supervisor {
     /// # Errors
     ///
     /// Fails if the supervisor cannot be reached.
-    pub fn stopping(self) -> io::Result<()> {
+    pub(crate) fn stopping(self) -> io::Result<()> {
         match self {
             Self::Systemd => notify("STATUS=Shutting down\nSTOPPING=1\n"),
             Self::Upstart => Ok(()),

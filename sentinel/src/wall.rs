@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Returns the Unix time, in milliseconds, that was `age` before `now`.
-pub fn millis_before(now: SystemTime, age: Duration) -> u64 {
+pub(crate) fn millis_before(now: SystemTime, age: Duration) -> u64 {
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(u64::MAX)
 }

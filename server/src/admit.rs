@@ -172,7 +172,7 @@ pub fn is_set_unknown(facts: &Facts<'_>, decision: &Decision, sets: &[SetKnowled
 }
 
 /// Returns the servers whose reports [`admit`] needs. Empty for an ordinary restart with data.
-pub fn to_probe<'a>(facts: &Facts<'a>) -> BTreeSet<&'a Addr> {
+pub(crate) fn to_probe<'a>(facts: &Facts<'a>) -> BTreeSet<&'a Addr> {
     match decide(facts.sentinels, facts.answers, facts.own, facts.before) {
         Decision::Start {
             role: Role::Master,
@@ -186,7 +186,7 @@ pub fn to_probe<'a>(facts: &Facts<'a>) -> BTreeSet<&'a Addr> {
 /// Returns true if a server without data is about to start as master although the sentinels monitor
 /// nothing. Either the product is new or the sentinels lost their state; only the server's replicas
 /// can distinguish the two.
-pub fn is_unwatched(facts: &Facts<'_>, decision: &Decision) -> bool {
+pub(crate) fn is_unwatched(facts: &Facts<'_>, decision: &Decision) -> bool {
     let opens = matches!(decision, Decision::Start { role, .. } if *role == Role::Master);
     opens && !facts.has_data && facts.answers.iter().all(Vec::is_empty)
 }

@@ -6,7 +6,7 @@ use codis_core::lex::quote;
 
 /// What the command line asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Invocation {
+pub(crate) enum Invocation {
     /// Print the version.
     Version,
     /// Print the help.
@@ -21,7 +21,7 @@ pub enum Invocation {
 
 /// How to start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The operator's file.
     pub file: PathBuf,
     /// Where the `redis.conf` of this start is written.
@@ -31,7 +31,7 @@ pub struct Arguments {
 }
 
 /// The text of `--help`.
-pub const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 Starts a stock Redis or Valkey server in the role that the sentinels assign to it
 
 Usage: codis-server-start FILE [options]
@@ -74,7 +74,7 @@ Environment:
 ///
 /// # Errors
 /// No file is named, or a word is neither an option nor a value.
-pub fn parse(words: &[String]) -> Result<Invocation, String> {
+pub(crate) fn parse(words: &[String]) -> Result<Invocation, String> {
     let (first, mut rest) = match words {
         [first, rest @ ..] => (first.as_str(), rest),
         [] => return Err("no settings file; try --help".to_owned()),

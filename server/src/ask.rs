@@ -23,7 +23,7 @@ use crate::decide::{Before, Decision, Group, Role, is_majority};
 use crate::endpoint::{Endpoint, resolve};
 use crate::listing::{Listing, ask_all};
 use crate::locate::{Disk, Place, ids, locate};
-pub use probes::probe;
+pub(crate) use probes::probe;
 use probes::{check_followers, check_linked, probe_all};
 
 /// How long a sentinel may take to answer.
@@ -35,7 +35,7 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 
 /// The sentinels to query, and for how long.
 #[derive(Clone, Debug)]
-pub struct Question {
+pub(crate) struct Question {
     /// The addresses of all sentinels.
     pub sentinels: Vec<String>,
     /// The login at the sentinels.
@@ -45,11 +45,11 @@ pub struct Question {
 }
 
 /// The role in which the server starts, and the group that it is in.
-pub type Settled = (Role, Option<String>);
+pub(crate) type Settled = (Role, Option<String>);
 
 /// What is known of the server that starts.
 #[derive(Clone, Debug)]
-pub struct Starting<'a> {
+pub(crate) struct Starting<'a> {
     /// Its address.
     pub endpoint: &'a Endpoint,
     /// What it was before.
@@ -107,7 +107,7 @@ impl Settlement {
 }
 
 /// Queries the sentinels until the role of a server without an id is decided.
-pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
+pub(crate) async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
     let disk = Disk {
         id: ServerId(0),
         binding: None,

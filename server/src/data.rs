@@ -38,7 +38,7 @@ static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 /// The files that a server loads at its start.
 #[derive(Debug)]
-pub struct DataFiles {
+pub(crate) struct DataFiles {
     dir: PathBuf,
     /// Relative to `dir`.
     files: Vec<PathBuf>,
@@ -53,7 +53,7 @@ impl DataFiles {
     ///
     /// # Errors
     /// The directory of the append-only files cannot be read.
-    pub fn find(operator: &Operator, state_dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn find(operator: &Operator, state_dir: &Path) -> anyhow::Result<Self> {
         let setting = operator.value(&["appendonly"]).unwrap_or("no");
         Self::of_form(operator, state_dir, setting.eq_ignore_ascii_case("yes"))
     }
@@ -122,7 +122,7 @@ impl DataFiles {
     }
 
     /// Whether the server will load any keys or commands.
-    pub fn has_data(&self) -> bool {
+    pub(crate) fn has_data(&self) -> bool {
         let mut files = self.files.iter().filter(|file| !is_manifest(file));
         files.any(|file| {
             let mut start = Vec::new();
@@ -134,7 +134,7 @@ impl DataFiles {
     }
 
     /// The time since the last write to any of them.
-    pub fn age(&self) -> Duration {
+    pub(crate) fn age(&self) -> Duration {
         let age = self.written_at().and_then(|at| at.elapsed().ok());
         age.unwrap_or(Duration::MAX)
     }
@@ -150,7 +150,7 @@ impl DataFiles {
     ///
     /// # Errors
     /// An I/O operation failed.
-    pub fn set_aside(&self) -> io::Result<PathBuf> {
+    pub(crate) fn set_aside(&self) -> io::Result<PathBuf> {
         // A server in a restart loop must not evict the older set.
         if let Some(last) = self.own_sets()?.pop()
             && self.is_linked_in(&last)
@@ -188,7 +188,7 @@ impl DataFiles {
     ///
     /// # Errors
     /// An I/O operation failed.
-    pub fn hold(&self, continues: impl Fn() -> bool) -> io::Result<Option<PathBuf>> {
+    pub(crate) fn hold(&self, continues: impl Fn() -> bool) -> io::Result<Option<PathBuf>> {
         let held = self.held();
         if self.is_linked_in(&held) || !(held.exists() || self.has_data() && continues()) {
             return Ok(None);
@@ -210,7 +210,7 @@ impl DataFiles {
     ///
     /// # Errors
     /// An I/O operation failed.
-    pub fn release(&self) -> io::Result<()> {
+    pub(crate) fn release(&self) -> io::Result<()> {
         // It may have this server's links even if the server has another directory for them now.
         let usual = self.dir.join(HELD);
         if self.is_own(&usual) {

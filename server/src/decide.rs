@@ -120,7 +120,7 @@ struct Newest<'a> {
 
 /// Returns true if the replies come from a majority. The configured `sentinels` may include some
 /// that were removed, so a smaller total counts if all sentinels that answer report it.
-pub fn is_majority(sentinels: usize, answers: &[Vec<Group>]) -> bool {
+pub(crate) fn is_majority(sentinels: usize, answers: &[Vec<Group>]) -> bool {
     let counted = |groups: &Vec<Group>| groups.iter().filter_map(|group| group.voters).max();
     let counts: Vec<usize> = answers.iter().filter_map(counted).collect();
     let voters = counts.iter().max();
@@ -129,7 +129,7 @@ pub fn is_majority(sentinels: usize, answers: &[Vec<Group>]) -> bool {
 
 /// Chooses the role from the `answers` of a total of `sentinels`; `own` are this server's
 /// addresses.
-pub fn decide(
+pub(crate) fn decide(
     sentinels: usize,
     answers: &[Vec<Group>],
     own: &BTreeSet<Addr>,

@@ -12,7 +12,7 @@ use codis_runtime::secret::is_blank;
 use crate::operator::Operator;
 
 /// Refuses an empty ACL file: with it, the server ignores `requirepass` and accepts every client.
-pub fn check_not_open(operator: &Operator, dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn check_not_open(operator: &Operator, dir: &Path) -> anyhow::Result<()> {
     let Some(file) = operator.value(&["aclfile"]) else {
         return Ok(());
     };
@@ -29,7 +29,7 @@ pub fn check_not_open(operator: &Operator, dir: &Path) -> anyhow::Result<()> {
 
 /// Logs a warning if the settings or the ACL file restrict the default user. `dir` is the server's
 /// working directory unless its settings have one.
-pub fn warn_if_restricted(operator: &Operator, dir: &Path) {
+pub(crate) fn warn_if_restricted(operator: &Operator, dir: &Path) {
     let dir = dir.join(operator.dir().map_or(Path::new(""), |(own, _)| own));
     // The server itself reports a file that it cannot read.
     let users = match operator.value(&["aclfile"]) {

@@ -14,7 +14,7 @@ const RESOLVE_MAX: Duration = Duration::from_millis(500);
 
 /// The address of the server: hosts, any of which may be the one that others use, and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// Names or addresses; empty means every address of this host.
     hosts: Vec<String>,
     port: u16,
@@ -34,7 +34,7 @@ impl fmt::Display for Endpoint {
 
 impl Endpoint {
     /// An endpoint from an announced host, or from the values of `bind`.
-    pub fn new(hosts: &[&str], port: u16) -> Self {
+    pub(crate) fn new(hosts: &[&str], port: u16) -> Self {
         let is_wildcard = |host: &&str| matches!(*host, "*" | "0.0.0.0" | "::" | "");
         // A leading `-` marks an address as optional.
         let hosts: Vec<&str> = hosts
@@ -83,7 +83,7 @@ impl Endpoint {
     }
 
     /// Returns those of `listed` that refer to this server.
-    pub async fn own(&self, listed: impl IntoIterator<Item = &Addr>) -> BTreeSet<Addr> {
+    pub(crate) async fn own(&self, listed: impl IntoIterator<Item = &Addr>) -> BTreeSet<Addr> {
         let same_port = listed.into_iter().filter(|addr| addr.port() == self.port);
         let same_port: BTreeSet<&Addr> = same_port.collect();
         same_port

@@ -9,20 +9,20 @@
 #![forbid(unsafe_code)]
 
 pub mod admit;
-pub mod args;
-pub mod ask;
+mod args;
+mod ask;
 mod companion;
-pub mod data;
+mod data;
 pub mod decide;
 mod default_user;
-pub mod endpoint;
+mod endpoint;
 mod followers;
 mod identity;
 mod listing;
 mod local;
 pub mod locate;
 mod memory;
-pub mod operator;
+mod operator;
 mod owner;
 mod preserver;
 mod product;
@@ -30,9 +30,11 @@ mod renewal;
 mod reserve;
 mod running;
 mod seal;
-pub mod start;
-pub mod state;
+mod start;
+mod state;
 mod stop;
 mod stopper;
 mod tls;
 mod waits;
+
+pub use start::main;

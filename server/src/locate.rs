@@ -11,7 +11,7 @@ use codis_core::topology::parking;
 use crate::decide::{Group, Role};
 
 /// How long a name may still resolve to the address that its server had before.
-pub const STALE_NAME_MAX: Duration = Duration::from_secs(35);
+pub(crate) const STALE_NAME_MAX: Duration = Duration::from_secs(35);
 /// How long the dashboard gets to update a sentinel that has just returned.
 const DISAGREEMENT_MAX: Duration = Duration::from_secs(10);
 
@@ -57,7 +57,7 @@ impl Place {
 
 /// Returns the group whose roster has this id. A sentinel may have missed that the server was moved
 /// to another group, so most sentinels decide.
-pub fn group_with(id: ServerId, answers: &[Vec<Group>]) -> Option<&Group> {
+pub(crate) fn group_with(id: ServerId, answers: &[Vec<Group>]) -> Option<&Group> {
     let listing = || {
         answers
             .iter()
@@ -73,7 +73,7 @@ pub fn group_with(id: ServerId, answers: &[Vec<Group>]) -> Option<&Group> {
 }
 
 /// Returns the ids of all servers, by address.
-pub fn ids(answers: &[Vec<Group>]) -> BTreeMap<String, ServerId> {
+pub(crate) fn ids(answers: &[Vec<Group>]) -> BTreeMap<String, ServerId> {
     let servers = answers.iter().flatten().flat_map(|it| &it.roster.servers);
     servers
         .filter_map(|(addr, id)| Some((addr.to_string(), (*id)?)))

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    codis_server::start::main()
+    codis_server::main()
 }

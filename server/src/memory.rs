@@ -10,10 +10,10 @@ use codis_runtime::{host, usage};
 use crate::start::variable;
 
 /// Names a limit that the kernel does not enforce, such as the memory request of a pod.
-pub const BUDGET: &str = "CODIS_SERVER_MEMORY";
+pub(crate) const BUDGET: &str = "CODIS_SERVER_MEMORY";
 
 /// Returns the value of [`BUDGET`] in bytes. Kubernetes passes 0 for a pod without a request.
-pub fn budget() -> anyhow::Result<Option<u64>> {
+pub(crate) fn budget() -> anyhow::Result<Option<u64>> {
     let Some(text) = variable(BUDGET)? else {
         return Ok(None);
     };
@@ -26,7 +26,7 @@ pub fn budget() -> anyhow::Result<Option<u64>> {
 }
 
 /// Returns the memory of the server `pid`, and how much of it is free.
-pub fn measure(pid: u32, budget: Option<u64>) -> Option<(Memory, u64)> {
+pub(crate) fn measure(pid: u32, budget: Option<u64>) -> Option<(Memory, u64)> {
     let measured = usage::measure_memory(Path::new("/"), pid)?;
     Some(budget.map_or(measured, |it| within(measured, pool_id(pid), it)))
 }

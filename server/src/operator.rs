@@ -34,7 +34,7 @@ const COMMAND_LINE: &str = "command line";
 
 /// The settings of a server, in the order in which they apply.
 #[derive(Debug)]
-pub struct Operator {
+pub(crate) struct Operator {
     /// The path of the main file.
     pub file: PathBuf,
     lines: Vec<Line>,
@@ -79,7 +79,7 @@ impl Operator {
     ///
     /// # Errors
     /// A file cannot be read, or a line has a quote that is not closed.
-    pub fn read(file: &Path, lines: &str) -> anyhow::Result<Self> {
+    pub(crate) fn read(file: &Path, lines: &str) -> anyhow::Result<Self> {
         let mut operator = Self {
             file: file.to_owned(),
             lines: Vec::new(),
@@ -167,7 +167,7 @@ impl Operator {
     }
 
     /// Returns the value of a single-word setting; `None` if it is empty or not set.
-    pub fn value(&self, names: &[&str]) -> Option<&str> {
+    pub(crate) fn value(&self, names: &[&str]) -> Option<&str> {
         let value = self.line(names)?.values().first()?;
         (!value.is_empty()).then_some(value)
     }
@@ -203,7 +203,7 @@ impl Operator {
     ///
     /// # Errors
     /// A port is invalid.
-    pub fn endpoint(&self) -> anyhow::Result<Endpoint> {
+    pub(crate) fn endpoint(&self) -> anyhow::Result<Endpoint> {
         let announced = self.port(&["replica-announce-port", "slave-announce-port"])?;
         let plain = match self.line(&["port"]) {
             Some(_) => self.port(&["port"])?,
@@ -222,7 +222,7 @@ impl Operator {
     ///
     /// # Errors
     /// `replicaof` has no valid address.
-    pub fn role(&self) -> anyhow::Result<Role> {
+    pub(crate) fn role(&self) -> anyhow::Result<Role> {
         let Some(line) = self.line(&["replicaof", "slaveof"]) else {
             return Ok(Role::Master);
         };
@@ -231,7 +231,7 @@ impl Operator {
     }
 
     /// Returns true if the file sets a role, which this start must override.
-    pub fn has_role(&self) -> bool {
+    pub(crate) fn has_role(&self) -> bool {
         self.line(&ROLE).is_some()
     }
 
@@ -246,7 +246,7 @@ impl Operator {
     }
 
     /// `dir`, and where it is set.
-    pub fn dir(&self) -> Option<(&Path, String)> {
+    pub(crate) fn dir(&self) -> Option<(&Path, String)> {
         let line = self.line(&["dir"])?;
         Some((Path::new(line.values().first()?), line.place()))
     }
@@ -299,7 +299,7 @@ impl Operator {
     }
 
     /// The settings as lines that Redis reads: the file by `include`, and the command line.
-    pub fn to_lines(&self) -> String {
+    pub(crate) fn to_lines(&self) -> String {
         let from_options = |line: &&Line| line.origin == COMMAND_LINE;
         let text = |line: &Line| format!("{}\n", line.text);
         let file = self.file.to_string_lossy();
@@ -318,7 +318,7 @@ impl Operator {
 
 impl Role {
     /// The values of `replicaof`; `no one` is a master.
-    pub fn of_values(values: &[String]) -> Option<Self> {
+    pub(crate) fn of_values(values: &[String]) -> Option<Self> {
         let [host, port] = values else { return None };
         if host.eq_ignore_ascii_case("no") && port.eq_ignore_ascii_case("one") {
             return Some(Self::Master);

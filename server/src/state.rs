@@ -76,7 +76,7 @@ impl Kept {
 
 /// The state directory of a server.
 #[derive(Debug)]
-pub struct State {
+pub(crate) struct State {
     dir: PathBuf,
     file: PathBuf,
     /// The lines of the last `redis.conf`, including notes; `None` before the first start.
@@ -88,7 +88,7 @@ impl State {
     ///
     /// # Errors
     /// The directory cannot be created, or its `redis.conf` cannot be read.
-    pub fn open(dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn open(dir: &Path) -> anyhow::Result<Self> {
         create_dir(dir)?;
         let file = choose_file(dir)?;
         let last = match fs::exists(&file) {
@@ -119,7 +119,7 @@ impl State {
     }
 
     /// Returns the path of the file that the server reads.
-    pub fn file(&self) -> PathBuf {
+    pub(crate) fn file(&self) -> PathBuf {
         self.file.clone()
     }
 
@@ -147,7 +147,7 @@ impl State {
     ///
     /// # Errors
     /// The role in the operator's file has no valid address.
-    pub fn before(&self, operator: &Operator) -> anyhow::Result<Before> {
+    pub(crate) fn before(&self, operator: &Operator) -> anyhow::Result<Before> {
         if self.last.is_none() {
             return Ok(Before {
                 role: operator.role()?,
@@ -213,7 +213,7 @@ impl State {
     }
 
     /// Returns the credentials that this server would use to replicate a master.
-    pub fn login(&self, operator: &Operator) -> Login {
+    pub(crate) fn login(&self, operator: &Operator) -> Login {
         let [_, auth, _] = &KEPT;
         let password = self.value(auth, auth.of_operator(operator).as_deref());
         let own = || operator.value(&["requirepass"]).map(str::to_owned);
@@ -255,14 +255,14 @@ impl State {
     }
 
     /// Returns true if the server will load and write append-only files.
-    pub fn is_appending(&self, operator: &Operator) -> bool {
+    pub(crate) fn is_appending(&self, operator: &Operator) -> bool {
         let [_, _, appendonly] = &KEPT;
         let value = self.value(appendonly, appendonly.of_operator(operator).as_deref());
         value.is_some_and(|it| it.eq_ignore_ascii_case("yes"))
     }
 
     /// Returns the text of the `redis.conf` for a start in `role`, in `group` if one is known.
-    pub fn render(
+    pub(crate) fn render(
         &self,
         operator: &Operator,
         role: &Role,
@@ -308,7 +308,7 @@ impl State {
     ///
     /// # Errors
     /// An I/O operation failed; the file is unchanged.
-    pub fn write(&self, text: &str) -> anyhow::Result<()> {
+    pub(crate) fn write(&self, text: &str) -> anyhow::Result<()> {
         let file = self.file();
         replace(&file, text.as_bytes(), PRIVATE, |_| Ok(())).with_context(|| {
             let file = file.display();

@@ -14,13 +14,13 @@ pub(crate) struct Directives<'a> {
 }
 
 impl<'a> Directives<'a> {
-    pub fn new(operator: &'a Operator, state_dir: &'a Path) -> Self {
+    pub(crate) fn new(operator: &'a Operator, state_dir: &'a Path) -> Self {
         let dir = operator.data_dir(state_dir);
         Self { operator, dir }
     }
 
     /// Completes the options from the variables; `has_mode` says whether these include a mode.
-    pub fn complete(&self, mut options: Options, has_mode: bool) -> Options {
+    pub(crate) fn complete(&self, mut options: Options, has_mode: bool) -> Options {
         options.http = Mode::Off;
         // Not `on`: the sentinels of a server that replicates over TLS may have a plaintext port.
         if !has_mode && self.operator.replicates_over_tls() {
@@ -41,7 +41,7 @@ impl<'a> Directives<'a> {
 
     /// Returns the settings for accepting replicas in place of the server. No client certificate is
     /// required, because a peer only gets an error reply.
-    pub fn port(&self, options: &Options) -> Settings {
+    pub(crate) fn port(&self, options: &Options) -> Settings {
         let settings = match self.path("tls-cert-file") {
             None => options.settings(),
             cert_file => Settings {
@@ -59,7 +59,7 @@ impl<'a> Directives<'a> {
     }
 
     /// Returns the files that the server loads; `None` if it has no TLS port.
-    pub fn files(&self) -> Option<Settings> {
+    pub(crate) fn files(&self) -> Option<Settings> {
         self.text("tls-port").filter(|port| port != "0")?;
         Some(Settings {
             cert_file: self.path("tls-cert-file"),

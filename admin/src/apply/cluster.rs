@@ -9,19 +9,19 @@ use codis_topom::servers::settings::{MAXMEMORY, POLICY};
 
 use super::settings::{Program, Settings, Table, rules};
 
-pub const PROXY_PORT: u16 = 19000;
-pub const PROXY_TLS_PORT: u16 = 19443;
-pub const PROXY_SENTINEL_PORT: u16 = 19379;
-pub const PROXY_ADMIN_PORT: u16 = 11080;
-pub const DASHBOARD_PORT: u16 = 18080;
-pub const PAGE_PORT: u16 = 18090;
-pub const SENTINEL_METRICS_PORT: u16 = 9355;
-pub const ETCD_PORT: u16 = 2379;
-pub const ETCD_PEER_PORT: u16 = 2380;
+pub(crate) const PROXY_PORT: u16 = 19000;
+pub(crate) const PROXY_TLS_PORT: u16 = 19443;
+pub(crate) const PROXY_SENTINEL_PORT: u16 = 19379;
+pub(crate) const PROXY_ADMIN_PORT: u16 = 11080;
+pub(crate) const DASHBOARD_PORT: u16 = 18080;
+pub(crate) const PAGE_PORT: u16 = 18090;
+pub(crate) const SENTINEL_METRICS_PORT: u16 = 9355;
+pub(crate) const ETCD_PORT: u16 = 2379;
+pub(crate) const ETCD_PEER_PORT: u16 = 2380;
 
 /// The tables that `init` adds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub name: String,
     /// Of each server.
     pub maxmemory: ByteSize,
@@ -45,7 +45,7 @@ pub struct Cluster {
 
 /// The table `[backup]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Backup {
+pub(crate) struct Backup {
     pub target: String,
     /// As for `backup prune --keep`. Without it, no backup is deleted.
     pub keep: Option<String>,
@@ -57,7 +57,7 @@ pub struct Backup {
 
 /// A host that `init --remove` has taken out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Removed {
+pub(crate) struct Removed {
     pub address: Ipv4Addr,
     pub name: Option<String>,
     /// The groups that end with it.
@@ -66,7 +66,7 @@ pub struct Removed {
 
 /// A coordinator that exists already.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Coordinator {
+pub(crate) struct Coordinator {
     /// One of [`Self::KINDS`].
     pub kind: &'static str,
     pub addr: String,
@@ -74,7 +74,7 @@ pub struct Coordinator {
 
 /// Its servers and its sentinel are those with its address in the rest of the description.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Host {
+pub(crate) struct Host {
     pub address: Ipv4Addr,
     pub name: Option<String>,
     pub roles: BTreeSet<Role>,
@@ -85,7 +85,7 @@ pub struct Host {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
+pub(crate) enum Role {
     Etcd,
     /// With the web page.
     Dashboard,
@@ -93,9 +93,9 @@ pub enum Role {
 }
 
 impl Role {
-    pub const ALL: [Self; 3] = [Self::Etcd, Self::Dashboard, Self::Proxy];
+    pub(crate) const ALL: [Self; 3] = [Self::Etcd, Self::Dashboard, Self::Proxy];
 
-    pub const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Etcd => "etcd",
             Self::Dashboard => "dashboard",
@@ -105,24 +105,24 @@ impl Role {
 }
 
 impl Coordinator {
-    pub const KINDS: [&str; 2] = ["etcd", "zookeeper"];
+    pub(crate) const KINDS: [&str; 2] = ["etcd", "zookeeper"];
 
     /// Returns true if settings files can have the address without quoting. It has no login.
-    pub fn is_addr(text: &str) -> bool {
+    pub(crate) fn is_addr(text: &str) -> bool {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-_:,/?=&[]".contains(c);
         !text.is_empty() && text.chars().all(is_plain)
     }
 }
 
 impl Backup {
-    pub fn is_in_bucket(&self) -> bool {
+    pub(crate) fn is_in_bucket(&self) -> bool {
         self.target.starts_with("s3://")
     }
 }
 
 impl Removed {
     /// Returns the host, which runs nothing.
-    pub fn host(&self) -> Host {
+    pub(crate) fn host(&self) -> Host {
         Host {
             address: self.address,
             name: self.name.clone(),
@@ -135,46 +135,46 @@ impl Removed {
 
 impl Host {
     /// Returns true if `text` is its address or its name.
-    pub fn is_named(&self, text: &str) -> bool {
+    pub(crate) fn is_named(&self, text: &str) -> bool {
         let mut name = self.name.iter();
         self.address.to_string() == text || name.any(|it| it.eq_ignore_ascii_case(text))
     }
 
-    pub fn has(&self, role: Role) -> bool {
+    pub(crate) fn has(&self, role: Role) -> bool {
         self.roles.contains(&role)
     }
 
     /// Returns its name, or else its address.
-    pub fn label(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         let name = self.name.clone();
         name.unwrap_or_else(|| self.address.to_string())
     }
 
-    pub fn addr(&self, port: u16) -> String {
+    pub(crate) fn addr(&self, port: u16) -> String {
         format!("{}:{port}", self.address)
     }
 }
 
 impl Cluster {
-    pub fn hosts_with(&self, role: Role) -> impl Iterator<Item = &Host> {
+    pub(crate) fn hosts_with(&self, role: Role) -> impl Iterator<Item = &Host> {
         self.hosts.iter().filter(move |it| it.has(role))
     }
 
     /// Returns the addresses of a port at all hosts with this role.
-    pub fn addrs(&self, role: Role, port: u16) -> Vec<String> {
+    pub(crate) fn addrs(&self, role: Role, port: u16) -> Vec<String> {
         self.hosts_with(role).map(|it| it.addr(port)).collect()
     }
 
-    pub fn host(&self, address: Ipv4Addr) -> Option<&Host> {
+    pub(crate) fn host(&self, address: Ipv4Addr) -> Option<&Host> {
         self.hosts.iter().find(|it| it.address == address)
     }
 
-    pub fn settings_at(&self, host: &Host, program: Program) -> Table {
+    pub(crate) fn settings_at(&self, host: &Host, program: Program) -> Table {
         self.settings.of(program, &host.settings)
     }
 
     /// Returns the values of all servers that can change while they run.
-    pub fn live_values(&self) -> Values {
+    pub(crate) fn live_values(&self) -> Values {
         let policy = match self.is_cache {
             true => "allkeys-lru",
             false => "noeviction",
@@ -188,7 +188,7 @@ impl Cluster {
     }
 
     /// Describes each setting that removes a protection.
-    pub fn risks(&self) -> Vec<String> {
+    pub(crate) fn risks(&self) -> Vec<String> {
         let of_hosts = self.hosts.iter().flat_map(|it| it.settings.all());
         let risks = self
             .settings
@@ -222,14 +222,14 @@ impl Cluster {
     }
 
     /// Iterates over the replaced hosts whose addresses no host has now.
-    pub fn lost_hosts(&self) -> impl Iterator<Item = Ipv4Addr> + '_ {
+    pub(crate) fn lost_hosts(&self) -> impl Iterator<Item = Ipv4Addr> + '_ {
         let replaced = self.hosts.iter().flat_map(|it| &it.replaces).copied();
         replaced.filter(|it| self.host(*it).is_none())
     }
 }
 
 /// Returns true if other hosts can reach a host at this address.
-pub const fn is_host_address(address: Ipv4Addr) -> bool {
+pub(crate) const fn is_host_address(address: Ipv4Addr) -> bool {
     !(address.is_loopback()
         || address.is_unspecified()
         || address.is_multicast()
@@ -237,7 +237,7 @@ pub const fn is_host_address(address: Ipv4Addr) -> bool {
 }
 
 /// Returns true for a DNS name. A mistyped IP address is none.
-pub fn is_host_name(name: &str) -> bool {
+pub(crate) fn is_host_name(name: &str) -> bool {
     let is_label = |label: &str| {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
         (1..64).contains(&label.len()) && !label.starts_with('-') && label.chars().all(is_plain)
@@ -251,12 +251,12 @@ pub fn is_host_name(name: &str) -> bool {
 }
 
 /// Returns true for a name or an address that a certificate can have.
-pub fn is_certificate_name(name: &str) -> bool {
+pub(crate) fn is_certificate_name(name: &str) -> bool {
     name.parse::<std::net::IpAddr>().is_ok() || is_host_name(name.trim_start_matches("*."))
 }
 
 /// Returns true for a master name of the Sentinel port.
-pub fn is_master_name(name: &str) -> bool {
+pub(crate) fn is_master_name(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:".contains(c);
     !name.is_empty() && name.chars().all(is_plain)
 }

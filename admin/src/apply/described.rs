@@ -23,7 +23,7 @@ const ROTATING: &str = "warning: the change of passwords is not complete, so an 
                         be valid: run `deploy`, or `init --advance` with the hosts' receipts";
 
 /// The part of one run that needs `[cluster]`.
-pub struct Described<'a> {
+pub(crate) struct Described<'a> {
     pub layout: Layout,
     /// The folder and what it has, unless the file is in none.
     pub folder: Option<(&'a Folder, Content)>,
@@ -38,7 +38,7 @@ pub struct Described<'a> {
 
 impl<'a> Described<'a> {
     /// Refuses a description that has missed a change, or would undo a `server set`.
-    pub async fn check(
+    pub(super) async fn check(
         run: &mut Run<'_>,
         layout: Layout,
         folder: Option<&'a Folder>,
@@ -142,7 +142,7 @@ impl<'a> Described<'a> {
     }
 
     /// Stores the description, and makes the changes that precede the steps of the plan.
-    pub async fn begin(&mut self, run: &Run<'_>) -> anyhow::Result<()> {
+    pub(super) async fn begin(&mut self, run: &Run<'_>) -> anyhow::Result<()> {
         if let Some((folder, content)) = &mut self.folder {
             content.note_applying(folder)?;
         }
@@ -151,7 +151,7 @@ impl<'a> Described<'a> {
     }
 
     /// Makes the remaining changes, and writes the bundles that end unused servers.
-    pub async fn finish(&mut self, run: &Run<'_>) -> anyhow::Result<()> {
+    pub(super) async fn finish(&mut self, run: &Run<'_>) -> anyhow::Result<()> {
         let is_migrating = run.state().await?.migrations().next().is_some();
         if is_migrating && self.changes.iter().any(|it| it.is_late) {
             bail!("`maxmemory` is lowered only after the migrations: repeat this with --wait");

@@ -13,7 +13,7 @@ use super::{Dashboard, Run, UNCHANGED, Waiting, lines, observe};
 use crate::dashboard::wait;
 use crate::output::{self, Answer};
 
-pub async fn drain(
+pub(crate) async fn drain(
     dashboard: &Dashboard,
     group: u32,
     is_dry_run: bool,

@@ -10,10 +10,13 @@ use serde_json::Value;
 use super::cluster::Cluster;
 use super::settings::Table;
 
-pub const JOIN: &str = "run `deploy`, or `join` with a current bundle and `restart` there";
+pub(crate) const JOIN: &str = "run `deploy`, or `join` with a current bundle and `restart` there";
 
 /// Returns a note about the servers whose limit of memory or eviction differs from the description.
-pub fn of_servers(cluster: &Cluster, servers: &BTreeMap<&String, &Fields>) -> Option<String> {
+pub(crate) fn of_servers(
+    cluster: &Cluster,
+    servers: &BTreeMap<&String, &Fields>,
+) -> Option<String> {
     let wanted = cluster.live_values();
     let differs = |info: &Fields| {
         let mut fields = [(MAXMEMORY, "maxmemory"), (POLICY, "maxmemory_policy")].into_iter();
@@ -34,7 +37,10 @@ pub fn of_servers(cluster: &Cluster, servers: &BTreeMap<&String, &Fields>) -> Op
 }
 
 /// Returns a note about the hosts that run one of `addrs`, but are not in the description.
-pub fn of_hosts<'a>(cluster: &Cluster, addrs: impl Iterator<Item = &'a String>) -> Option<String> {
+pub(crate) fn of_hosts<'a>(
+    cluster: &Cluster,
+    addrs: impl Iterator<Item = &'a String>,
+) -> Option<String> {
     let hosts = cluster.hosts.iter();
     let known = hosts.flat_map(|it| it.replaces.iter().chain([&it.address]));
     let known = known.chain(cluster.removed.iter().map(|it| &it.address));
@@ -52,7 +58,7 @@ pub fn of_hosts<'a>(cluster: &Cluster, addrs: impl Iterator<Item = &'a String>) 
 }
 
 /// Describes the settings of `table` that a process lacks. `shown` has those that it reports.
-pub fn of_settings(process: &str, table: &Table, shown: &Value) -> Option<String> {
+pub(crate) fn of_settings(process: &str, table: &Table, shown: &Value) -> Option<String> {
     let differing = table.iter().filter_map(|(key, value)| {
         let shown = shown.get(key)?;
         let shown = shown.as_str().map_or(shown.to_string(), str::to_owned);
@@ -64,7 +70,7 @@ pub fn of_settings(process: &str, table: &Table, shown: &Value) -> Option<String
 
 /// Compares the digest of a proxy's users with that of the folder's. `file` is its
 /// `proxy_acl_file`. Returns a fault as an error, and otherwise a note.
-pub fn of_users(
+pub(crate) fn of_users(
     addr: &str,
     wanted: Option<&str>,
     file: &str,

@@ -21,7 +21,7 @@ use serde::Serialize;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-pub use self::roles::Roles;
+pub(crate) use self::roles::Roles;
 use super::cluster::Cluster;
 
 const GROUP_IDS: RangeInclusive<u32> = 1..=9999;
@@ -31,7 +31,7 @@ const PINS_MAX: usize = 1024;
 
 /// The wanted state of a product. A part that is `None` stays as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Description {
+pub(crate) struct Description {
     /// At least one group, each with at least one server. No address occurs twice.
     pub groups: BTreeMap<u32, Vec<String>>,
     pub sentinels: Option<Vec<String>>,
@@ -53,7 +53,7 @@ pub struct Description {
 /// Where to pin a database that is not pinned yet. `Any` sorts last, so that it evens out the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Place {
+pub(crate) enum Place {
     Slot(u16),
     Group(u32),
     Any,
@@ -70,7 +70,7 @@ struct Reader<'a> {
 }
 
 /// Reads a file; `-` is the standard input.
-pub fn load(file: &str) -> anyhow::Result<Description> {
+pub(crate) fn load(file: &str) -> anyhow::Result<Description> {
     let text = crate::store::read_file(file)?;
     let name = if file == "-" {
         "the standard input"
@@ -82,7 +82,7 @@ pub fn load(file: &str) -> anyhow::Result<Description> {
 }
 
 /// Parses a description, or returns its problems.
-pub fn parse(text: &str) -> Result<Description, Vec<String>> {
+pub(crate) fn parse(text: &str) -> Result<Description, Vec<String>> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut reader = Reader {
         text: &text,
@@ -108,18 +108,18 @@ pub fn parse(text: &str) -> Result<Description, Vec<String>> {
 
 impl Description {
     /// Returns the listed servers of a group.
-    pub fn servers(&self, group: u32) -> &[String] {
+    pub(crate) fn servers(&self, group: u32) -> &[String] {
         self.groups.get(&group).map_or(&[], Vec::as_slice)
     }
 
     /// Returns true if `host` has been replaced by one with another address.
-    pub fn is_lost(&self, host: &str) -> bool {
+    pub(crate) fn is_lost(&self, host: &str) -> bool {
         let mut lost = self.cluster.iter().flat_map(Cluster::lost_hosts);
         lost.any(|it| it.to_string() == host)
     }
 
     /// Returns true if `init --remove` has removed `host`.
-    pub fn is_removed(&self, host: &str) -> bool {
+    pub(crate) fn is_removed(&self, host: &str) -> bool {
         let mut removed = self.cluster.iter().flat_map(|it| &it.removed);
         removed.any(|it| it.address.to_string() == host)
     }

@@ -21,7 +21,7 @@ use codis_core::escape::shell_word;
 
 /// How applications and browsers reach a cluster. It names the files of the passwords.
 #[derive(Debug, Serialize)]
-pub struct Entrance {
+pub(crate) struct Entrance {
     name: String,
     proxies: Vec<String>,
     /// For applications that expect one Redis, without the password.
@@ -48,7 +48,10 @@ pub struct Entrance {
 
 /// Returns the addresses of the dashboards. The variable may be left from another cluster, so the
 /// hosts of the description take precedence over it.
-pub fn dashboards(cluster: Option<&Cluster>, common: &Common) -> anyhow::Result<Vec<String>> {
+pub(crate) fn dashboards(
+    cluster: Option<&Cluster>,
+    common: &Common,
+) -> anyhow::Result<Vec<String>> {
     let given = common.dashboard.as_deref();
     let is_flag = given.is_some() && given != std::env::var(DASHBOARD_VARIABLE).ok().as_deref();
     match cluster {
@@ -60,7 +63,7 @@ pub fn dashboards(cluster: Option<&Cluster>, common: &Common) -> anyhow::Result<
 }
 
 /// Checks that the folder fits the description, and returns its login for applications.
-pub fn client_login(
+pub(crate) fn client_login(
     wanted: &Description,
     folder: Option<&Folder>,
 ) -> anyhow::Result<Option<Login>> {
@@ -71,14 +74,14 @@ pub fn client_login(
     folder.login(Secret::Client).map(Some)
 }
 
-pub const fn client_port(cluster: &Cluster) -> u16 {
+pub(crate) const fn client_port(cluster: &Cluster) -> u16 {
     match cluster.uses_tls {
         true => PROXY_TLS_PORT,
         false => PROXY_PORT,
     }
 }
 
-pub fn check_name(cluster: Option<&Cluster>, dashboard: &Dashboard) -> anyhow::Result<()> {
+pub(crate) fn check_name(cluster: Option<&Cluster>, dashboard: &Dashboard) -> anyhow::Result<()> {
     let Some(Cluster { name, .. }) = cluster else {
         return Ok(());
     };
@@ -92,7 +95,7 @@ pub fn check_name(cluster: Option<&Cluster>, dashboard: &Dashboard) -> anyhow::R
 
 impl Entrance {
     /// Without a folder, the files are those of a host.
-    pub fn of(wanted: &Description, cluster: &Cluster, folder: Option<&Folder>) -> Self {
+    pub(super) fn of(wanted: &Description, cluster: &Cluster, folder: Option<&Folder>) -> Self {
         let file = |secret: Secret| match folder {
             Some(folder) => folder.file(secret).display().to_string(),
             None => secret.on_host(),
@@ -126,7 +129,7 @@ impl Entrance {
         }
     }
 
-    pub fn access(self) -> Access {
+    pub(super) fn access(self) -> Access {
         Access {
             proxies: self.proxies,
             uses_tls: self.ca_file.is_some(),
@@ -137,7 +140,7 @@ impl Entrance {
 
     /// Logs in at each proxy. If one refuses, it withdraws the password, and returns a note. That
     /// is no error, because a cluster with named users may have disabled the password.
-    pub async fn try_login(
+    pub(crate) async fn try_login(
         &mut self,
         cluster: &Cluster,
         login: Option<&Login>,

@@ -18,7 +18,7 @@ const PROBE_MAX: Duration = Duration::from_secs(3);
 const PROBES_AT_ONCE: usize = 32;
 
 /// Converts the statistics.
-pub fn state(stats: &Stats) -> State {
+pub(crate) fn state(stats: &Stats) -> State {
     let servers = stats.group.stats.iter();
     let servers = servers.map(|(addr, it)| (addr, polled(&it.stats, &it.error, it.timeout)));
     let sentinels = stats.sentinels.stats.iter();
@@ -137,7 +137,7 @@ fn answer(fields: &Fields) -> Answer {
 }
 
 /// Adds the answers of the listed servers and sentinels that the product does not have.
-pub async fn probe_new(state: &mut State, wanted: &Description, login: &Login) {
+pub(crate) async fn probe_new(state: &mut State, wanted: &Description, login: &Login) {
     let servers = wanted.groups.values().flatten();
     let servers = servers.filter(|it| state.group_of(it).is_none());
     let spares = wanted.spares.iter().flatten();

@@ -5,9 +5,9 @@
 //! to the first write. Pins need slots and exclude migrations, so they follow both.
 
 mod harms;
-pub mod lost;
+pub(crate) mod lost;
 mod placement;
-pub mod roles;
+pub(crate) mod roles;
 mod servers;
 #[cfg(test)]
 mod tests;
@@ -23,14 +23,14 @@ use super::step::{self, Step};
 
 /// The flags that allow a plan to remove or replace something.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Permits {
+pub(crate) struct Permits {
     pub prune: bool,
     pub force: bool,
 }
 
 /// The steps may run only if there are no refusals and no waits.
 #[derive(Debug, Default)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub steps: Vec<Step>,
     /// Obstacles that need an operator.
     pub refusals: Vec<String>,
@@ -54,7 +54,7 @@ struct Planner<'a> {
 }
 
 /// Returns the steps that make the product match, and all obstacles.
-pub fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
+pub(crate) fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
     let future = &roles::future(wanted, state, may);
     let mut planner = Planner {
         wanted,
@@ -86,7 +86,7 @@ pub fn plan(wanted: &Description, state: &State, may: Permits) -> Plan {
 }
 
 /// Returns the work that the product completes by itself, other than migrations.
-pub fn pending(wanted: &Description, state: &State) -> Vec<String> {
+pub(crate) fn pending(wanted: &Description, state: &State) -> Vec<String> {
     let mut pending = Vec::new();
     for (group, servers) in &wanted.groups {
         let is_up = |server: &&String| state.info(server).is_some();
@@ -105,7 +105,7 @@ pub fn pending(wanted: &Description, state: &State) -> Vec<String> {
 }
 
 /// Returns why one of these `reasons` for waiting cannot end: a replica is too old for its master.
-pub fn hopeless(wanted: &Description, state: &State, reasons: &[String]) -> Option<String> {
+pub(crate) fn hopeless(wanted: &Description, state: &State, reasons: &[String]) -> Option<String> {
     wanted.groups.iter().find_map(|(group, servers)| {
         let master = state.servers(*group).first()?;
         let is_late = |it: &&String| reasons.contains(&step::not_in_sync(*group, it));
@@ -114,7 +114,7 @@ pub fn hopeless(wanted: &Description, state: &State, reasons: &[String]) -> Opti
 }
 
 /// Returns why the masters of listed groups do not answer.
-pub fn dead_masters(wanted: &Description, state: &State) -> Vec<String> {
+pub(crate) fn dead_masters(wanted: &Description, state: &State) -> Vec<String> {
     let masters = wanted
         .groups
         .keys()
@@ -125,7 +125,7 @@ pub fn dead_masters(wanted: &Description, state: &State) -> Vec<String> {
 
 impl Plan {
     /// Returns true if the product matches.
-    pub const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.steps.is_empty() && self.refusals.is_empty() && self.waits.is_empty()
     }
 }

@@ -1,6 +1,6 @@
 //! The settings of the programs in a description, and their forms in the programs' files.
 
-pub mod rules;
+pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -11,14 +11,14 @@ use codis_core::units::{ByteSize, TimeSpan};
 use serde_json::json;
 
 /// The key of `[server]` that names the program. It is no directive of Redis.
-pub const SERVER_PROGRAM: &str = "program";
-pub const SHIPPED_SERVER: &str = include_str!("../../../conf/server.conf");
-pub const SHIPPED_PROXY: &str = include_str!("../../../conf/proxy.toml");
-pub const SHIPPED_DASHBOARD: &str = include_str!("../../../conf/dashboard.toml");
+pub(crate) const SERVER_PROGRAM: &str = "program";
+pub(crate) const SHIPPED_SERVER: &str = include_str!("../../../conf/server.conf");
+pub(crate) const SHIPPED_PROXY: &str = include_str!("../../../conf/proxy.toml");
+pub(crate) const SHIPPED_DASHBOARD: &str = include_str!("../../../conf/dashboard.toml");
 
 /// A table of settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Program {
+pub(crate) enum Program {
     Server,
     Sentinel,
     Proxy,
@@ -28,7 +28,7 @@ pub enum Program {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
+pub(crate) enum Value {
     Text(String),
     Number(i64),
     Flag(bool),
@@ -36,14 +36,14 @@ pub enum Value {
     List(Vec<String>),
 }
 
-pub type Table = BTreeMap<String, Value>;
+pub(crate) type Table = BTreeMap<String, Value>;
 
 /// The tables that have a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Settings(pub BTreeMap<Program, Table>);
+pub(crate) struct Settings(pub BTreeMap<Program, Table>);
 
 impl Program {
-    pub const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 5] = [
         Self::Server,
         Self::Sentinel,
         Self::Proxy,
@@ -51,7 +51,7 @@ impl Program {
         Self::Page,
     ];
 
-    pub const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Server => "server",
             Self::Sentinel => "sentinel",
@@ -62,13 +62,13 @@ impl Program {
     }
 
     /// Returns true if its file has the syntax of `redis.conf`.
-    pub const fn has_directives(self) -> bool {
+    pub(crate) const fn has_directives(self) -> bool {
         matches!(self, Self::Server | Self::Sentinel)
     }
 }
 
 impl Value {
-    pub fn toml(&self) -> String {
+    pub(crate) fn toml(&self) -> String {
         match self {
             Self::Text(text) => json!(text).to_string(),
             Self::Number(number) => number.to_string(),
@@ -81,7 +81,7 @@ impl Value {
     }
 
     /// Returns what follows the name in each line of a directive.
-    pub fn arguments(&self) -> Vec<String> {
+    pub(crate) fn arguments(&self) -> Vec<String> {
         match self {
             Self::Text(text) if text.is_empty() => vec!["\"\"".to_owned()],
             Self::Text(text) => vec![text.clone()],
@@ -92,12 +92,12 @@ impl Value {
     }
 
     /// Returns the number, also if it was written as text.
-    pub fn count(&self) -> Option<i64> {
+    pub(crate) fn count(&self) -> Option<i64> {
         self.arguments().concat().parse().ok()
     }
 
     /// Returns true if a process that reports `shown` has this value.
-    pub fn is_shown_as(&self, shown: &str) -> bool {
+    pub(crate) fn is_shown_as(&self, shown: &str) -> bool {
         let text = match self {
             Self::Flag(flag) => return ["yes", "true"].contains(&shown) == *flag,
             Self::Text(text) => text.trim_matches('"').to_ascii_lowercase(),
@@ -125,19 +125,19 @@ impl Value {
 
 impl Settings {
     /// Returns the settings of a program, with those of `host` in the place of these.
-    pub fn of(&self, program: Program, host: &Self) -> Table {
+    pub(crate) fn of(&self, program: Program, host: &Self) -> Table {
         let tables = [self, host].into_iter().filter_map(|it| it.0.get(&program));
         tables.flat_map(Table::clone).collect()
     }
 
     /// Iterates over all settings.
-    pub fn all(&self) -> impl Iterator<Item = (Program, &String, &Value)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (Program, &String, &Value)> {
         let tables = self.0.iter();
         tables.flat_map(|(program, table)| table.iter().map(|it| (*program, it.0, it.1)))
     }
 
     /// Returns the values of `[server]` that a running server can take, as it reports them.
-    pub fn live_values(&self) -> Values {
+    pub(crate) fn live_values(&self) -> Values {
         let table = self.0.get(&Program::Server).into_iter().flatten();
         let lines = table.flat_map(|(key, value)| {
             let arguments = value.arguments().into_iter();
@@ -147,7 +147,7 @@ impl Settings {
     }
 
     /// Returns the tables in TOML. `prefix` precedes their names.
-    pub fn text(&self, prefix: &str) -> String {
+    pub(crate) fn text(&self, prefix: &str) -> String {
         let table = |(program, table): (&Program, &Table)| {
             let line = |(key, value): (&String, &Value)| match key.contains('.') {
                 true => format!("\n\"{key}\" = {}", value.toml()),
@@ -161,7 +161,7 @@ impl Settings {
 }
 
 /// Iterates over the directives of the shipped `server.conf`.
-pub fn shipped_directives() -> impl Iterator<Item = (&'static str, &'static str)> + Clone {
+pub(crate) fn shipped_directives() -> impl Iterator<Item = (&'static str, &'static str)> + Clone {
     let lines = SHIPPED_SERVER.lines().filter(|it| !it.starts_with('#'));
     lines.filter_map(|it| it.split_once(' '))
 }

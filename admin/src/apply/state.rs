@@ -10,7 +10,7 @@ use codis_core::write_ack::WriteAck;
 
 /// The state of a product, and of the processes that are to join it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct State {
+pub(crate) struct State {
     pub groups: BTreeMap<u32, Group>,
     pub sentinels: Vec<String>,
     /// The addresses of all servers, spares, sentinels and proxies.
@@ -44,7 +44,7 @@ pub struct State {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Group {
+pub(crate) struct Group {
     /// The master first.
     pub servers: Vec<String>,
     /// The servers with a queued command to replicate.
@@ -58,7 +58,7 @@ pub struct Group {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Slot {
+pub(crate) struct Slot {
     /// 0 if the slot is offline.
     pub owner: u32,
     /// The group that it migrates to.
@@ -66,7 +66,7 @@ pub struct Slot {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub(crate) enum Answer {
     Up(Info),
     /// It does not answer, for this reason.
     Down(String),
@@ -76,7 +76,7 @@ pub enum Answer {
 
 /// The relevant fields of `INFO`. An unknown text is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Info {
+pub(crate) struct Info {
     pub run_id: String,
     /// The master of a replica.
     pub master: Option<String>,
@@ -93,30 +93,30 @@ pub struct Info {
 }
 
 impl Info {
-    pub fn key_count(&self) -> u64 {
+    pub(crate) fn key_count(&self) -> u64 {
         self.keys.values().sum()
     }
 }
 
 impl Slot {
     /// Returns the owner after the migration.
-    pub fn destination(self) -> u32 {
+    pub(crate) fn destination(self) -> u32 {
         self.target.unwrap_or(self.owner)
     }
 }
 
 impl State {
     /// Returns the servers of a group, the master first; none if the group does not exist.
-    pub fn servers(&self, group: u32) -> &[String] {
+    pub(crate) fn servers(&self, group: u32) -> &[String] {
         self.groups.get(&group).map_or(&[], |it| &it.servers)
     }
 
-    pub fn group_of(&self, server: &str) -> Option<u32> {
+    pub(crate) fn group_of(&self, server: &str) -> Option<u32> {
         let has = |id: &u32| self.servers(*id).iter().any(|it| it == server);
         self.groups.keys().copied().find(has)
     }
 
-    pub fn info(&self, addr: &str) -> Option<&Info> {
+    pub(crate) fn info(&self, addr: &str) -> Option<&Info> {
         match self.answers.get(addr)? {
             Answer::Up(info) => Some(info),
             Answer::Down(_) | Answer::Unfit(_) => None,
@@ -124,7 +124,7 @@ impl State {
     }
 
     /// Describes a process that has no [`Self::info`].
-    pub fn silence(&self, addr: &str) -> String {
+    pub(crate) fn silence(&self, addr: &str) -> String {
         match self.answers.get(addr) {
             Some(Answer::Down(why)) => format!("{addr} does not answer ({why})"),
             Some(Answer::Unfit(why)) => format!("{addr} {why}"),
@@ -133,7 +133,7 @@ impl State {
     }
 
     /// Returns true if `server` is a replica of `master`, possibly under another address.
-    pub fn follows(&self, server: &str, master: &str) -> bool {
+    pub(crate) fn follows(&self, server: &str, master: &str) -> bool {
         let Some(info) = self.info(server).filter(|it| it.master.is_some()) else {
             return false;
         };
@@ -143,7 +143,7 @@ impl State {
     }
 
     /// Describes a server whose version cannot follow `master`.
-    pub fn too_old(&self, server: &str, master: &str) -> Option<String> {
+    pub(crate) fn too_old(&self, server: &str, master: &str) -> Option<String> {
         let defect = (self.info(server)?.abilities).defect(self.info(master)?.abilities);
         let Some(Defect::Version {
             replica,
@@ -159,7 +159,7 @@ impl State {
     }
 
     /// Returns true if `server` is the group's master, or a replica that has its data.
-    pub fn is_in_sync(&self, group: u32, server: &String) -> bool {
+    pub(crate) fn is_in_sync(&self, group: u32, server: &String) -> bool {
         let Some((record, master)) = self.groups.get(&group).zip(self.servers(group).first())
         else {
             return false;
@@ -169,25 +169,25 @@ impl State {
         server == master || (is_linked && is_member && self.follows(server, master))
     }
 
-    pub fn zone_at(&self, addr: &str) -> Option<&str> {
+    pub(crate) fn zone_at(&self, addr: &str) -> Option<&str> {
         let named = self.placement.zones.get(host_of(addr));
         let zone = named.or_else(|| self.datacenters.get(host_of(addr)));
         zone.map(String::as_str)
     }
 
-    pub fn role_at(&self, addr: &str) -> Role {
+    pub(crate) fn role_at(&self, addr: &str) -> Role {
         let zone = self.zone_at(addr);
         zone.map_or(Role::Active, |it| self.placement.role(it))
     }
 
     /// Returns true if `server` as a replica joins no in-sync set, and gets no promotion.
-    pub fn is_passive(&self, server: &str) -> bool {
+    pub(crate) fn is_passive(&self, server: &str) -> bool {
         self.role_at(server) == Role::Standby
             || self.info(server).is_some_and(|it| it.has_priority_zero)
     }
 
     /// Returns true if `server` is in sync, or is passive and linked to the group's master.
-    pub fn has_caught_up(&self, group: u32, server: &String) -> bool {
+    pub(crate) fn has_caught_up(&self, group: u32, server: &String) -> bool {
         let is_linked = self.info(server).is_some_and(|it| it.is_linked);
         let mut master = self.servers(group).iter().take(1);
         self.is_in_sync(group, server)
@@ -195,7 +195,7 @@ impl State {
     }
 
     /// Iterates over those of `servers` that are neither the group's master nor passive.
-    pub fn active_replicas<'a>(
+    pub(crate) fn active_replicas<'a>(
         &self,
         group: u32,
         servers: &'a [String],
@@ -205,35 +205,35 @@ impl State {
     }
 
     /// Returns the number of slots that a group has once the migrations have ended.
-    pub fn slot_count(&self, group: u32) -> usize {
+    pub(crate) fn slot_count(&self, group: u32) -> usize {
         let slots = self.slots.iter();
         slots.filter(|it| it.destination() == group).count()
     }
 
     /// Returns true if the master of a group is on a drained host.
-    pub fn is_drained(&self, group: u32) -> bool {
+    pub(crate) fn is_drained(&self, group: u32) -> bool {
         let master = self.servers(group).first();
         master.is_some_and(|it| self.drained.iter().any(|host| host == host_of(it)))
     }
 
     /// Returns true if no slot has been assigned.
-    pub fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         self.slot_count(0) == self.slots.len()
     }
 
     /// Returns true if one group has all slots, and none is migrating.
-    pub fn is_on_one_group(&self) -> bool {
+    pub(crate) fn is_on_one_group(&self) -> bool {
         let owner = self.slots.first().map_or(0, |it| it.owner);
         owner != 0 && (self.slots.iter()).all(|it| it.owner == owner && it.target.is_none())
     }
 
     /// Iterates over the migrating slots, each with its target.
-    pub fn migrations(&self) -> impl Iterator<Item = (u16, u32)> + '_ {
+    pub(crate) fn migrations(&self) -> impl Iterator<Item = (u16, u32)> + '_ {
         let slots = (0..).zip(&self.slots);
         slots.filter_map(|(id, slot)| Some((id, slot.target?)))
     }
 
-    pub fn migration_text(&self) -> String {
+    pub(crate) fn migration_text(&self) -> String {
         let count = self.migrations().count();
         match &self.migration_error {
             _ if self.are_migrations_paused => {

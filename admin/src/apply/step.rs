@@ -17,7 +17,7 @@ const PASSIVE: &str = "has priority 0 or is in a standby zone";
 /// One change of the product.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
-pub enum Step {
+pub(crate) enum Step {
     CreateGroup {
         group: u32,
     },
@@ -101,7 +101,7 @@ pub enum Step {
 
 /// Why a step cannot run yet.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Blocker {
+pub(crate) enum Blocker {
     Migrations,
     /// The master of a group without slots has keys.
     Keys {
@@ -113,7 +113,7 @@ pub enum Blocker {
 
 impl Step {
     /// Returns the steps that remove the server at `index` of a group, whose first is its master.
-    pub fn removal(group: u32, index: usize, server: String) -> impl Iterator<Item = Self> {
+    pub(crate) fn removal(group: u32, index: usize, server: String) -> impl Iterator<Item = Self> {
         let handover = (index == 0).then(|| Self::ReplaceMaster {
             group,
             server: server.clone(),
@@ -123,7 +123,7 @@ impl Step {
     }
 
     /// Returns true if the state shows the effect of the step.
-    pub fn is_done(&self, state: &State) -> bool {
+    pub(crate) fn is_done(&self, state: &State) -> bool {
         match self {
             Self::CreateGroup { group } => state.groups.contains_key(group),
             Self::AddServer { group, server, .. } => state.servers(*group).contains(server),
@@ -159,7 +159,12 @@ impl Step {
     }
 
     /// Returns what the step must wait for. Earlier steps of the plan cause it, or end it.
-    pub fn blocker(&self, wanted: &Description, state: &State, may: Permits) -> Option<Blocker> {
+    pub(crate) fn blocker(
+        &self,
+        wanted: &Description,
+        state: &State,
+        may: Permits,
+    ) -> Option<Blocker> {
         let migrations = |test: &dyn Fn(u32, u32) -> bool| {
             let mut slots = state.slots.iter();
             let any = slots.any(|it| it.target.is_some_and(|target| test(it.owner, target)));
@@ -285,15 +290,15 @@ fn not_empty(state: &State, group: u32, force: bool) -> Option<Blocker> {
     }
 }
 
-pub fn not_in_sync(group: u32, server: &str) -> String {
+pub(crate) fn not_in_sync(group: u32, server: &str) -> String {
     format!("{server} is not in sync with the master of group {group}")
 }
 
-pub fn changing(group: u32) -> String {
+pub(crate) fn changing(group: u32) -> String {
     format!("group {group} is changing its master")
 }
 
-pub fn no_successor(group: u32, master: &str) -> String {
+pub(crate) fn no_successor(group: u32, master: &str) -> String {
     format!(
         "no listed server of group {group} can replace its master {master}, because each \
          {PASSIVE}: list another one"
@@ -301,7 +306,7 @@ pub fn no_successor(group: u32, master: &str) -> String {
 }
 
 /// Returns why a working replica must stay: all listed replicas are passive, and it is not.
-pub fn last_member(
+pub(crate) fn last_member(
     wanted: &Description,
     state: &State,
     group: u32,
@@ -323,14 +328,18 @@ pub fn last_member(
 }
 
 /// Returns the first listed server with the best role that can replace an unlisted master.
-pub fn successor<'a>(wanted: &'a Description, state: &State, group: u32) -> Option<&'a String> {
+pub(crate) fn successor<'a>(
+    wanted: &'a Description,
+    state: &State,
+    group: u32,
+) -> Option<&'a String> {
     let replicas = state.active_replicas(group, wanted.servers(group));
     let copies = replicas.filter(|it| state.is_in_sync(group, it));
     copies.min_by_key(|it| state.role_at(it))
 }
 
 /// Iterates over the owners of all slots of a new product.
-pub fn first_owners(groups: &[u32]) -> impl Iterator<Item = u32> + '_ {
+pub(crate) fn first_owners(groups: &[u32]) -> impl Iterator<Item = u32> + '_ {
     let end = |index: usize| SLOTS * index / groups.len();
     let owners = groups.iter().enumerate();
     owners.flat_map(move |(at, group)| std::iter::repeat_n(*group, end(at + 1) - end(at)))
@@ -338,7 +347,7 @@ pub fn first_owners(groups: &[u32]) -> impl Iterator<Item = u32> + '_ {
 
 /// Returns how many slots of `group` each listed group gets. The smallest ones get them, and those
 /// with a drained master only if there is no other.
-pub fn shares(wanted: &Description, state: &State, group: u32) -> BTreeMap<u32, u32> {
+pub(crate) fn shares(wanted: &Description, state: &State, group: u32) -> BTreeMap<u32, u32> {
     let has_choice = wanted.groups.keys().any(|id| !state.is_drained(*id));
     let groups = wanted.groups.keys();
     let groups = groups.filter(|id| !(has_choice && state.is_drained(**id)));
@@ -354,7 +363,9 @@ pub fn shares(wanted: &Description, state: &State, group: u32) -> BTreeMap<u32, 
 }
 
 /// Formats numbers as `1-3,7`.
-pub fn ranges<'a, T: Copy + Into<u32> + 'a>(numbers: impl IntoIterator<Item = &'a T>) -> String {
+pub(crate) fn ranges<'a, T: Copy + Into<u32> + 'a>(
+    numbers: impl IntoIterator<Item = &'a T>,
+) -> String {
     let numbers: Vec<u32> = numbers.into_iter().map(|it| (*it).into()).collect();
     let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),

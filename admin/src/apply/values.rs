@@ -10,7 +10,7 @@ use codis_core::escape::shell_word;
 
 /// What decides about the values.
 #[derive(Clone, Copy)]
-pub struct Sources<'a> {
+pub(crate) struct Sources<'a> {
     /// Those of the description.
     pub wanted: &'a Values,
     /// Those of the last `apply`.
@@ -22,7 +22,7 @@ pub struct Sources<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
+pub(crate) struct Change {
     pub name: String,
     /// `None` leaves the setting to the servers' files.
     pub value: Option<String>,
@@ -31,7 +31,7 @@ pub struct Change {
 }
 
 #[derive(Debug, Default)]
-pub struct Decision {
+pub(crate) struct Decision {
     pub changes: Vec<Change>,
     pub refusals: Vec<String>,
     pub notes: Vec<String>,
@@ -54,7 +54,7 @@ impl std::fmt::Display for Change {
     }
 }
 
-pub fn decide(from: Sources<'_>) -> Decision {
+pub(crate) fn decide(from: Sources<'_>) -> Decision {
     let mut decision = Decision::default();
     for (name, value) in from.wanted {
         let (applied, stored) = (from.applied.get(name), from.stored.get(name));

@@ -12,21 +12,21 @@ use flate2::write::GzEncoder;
 use tempfile::SpooledTempFile;
 
 /// The cuts, one in each line.
-pub const CUTS: &str = "cuts.json.gz";
+pub(crate) const CUTS: &str = "cuts.json.gz";
 const INDEX: &str = "index.json";
 const HEADER_BYTES: usize = BLOCK_BYTES as usize;
 /// A larger segment is compressed into a file.
 const MEMORY_MAX: usize = 1 << 20;
 
 /// Builds the archive of one segment.
-pub struct Builder {
+pub(crate) struct Builder {
     index: Index,
     /// The compressed files, one after another.
     body: SpooledTempFile,
 }
 
 impl Builder {
-    pub fn new(index: Index, spool: &Path) -> Self {
+    pub(super) fn new(index: Index, spool: &Path) -> Self {
         Self {
             index,
             body: tempfile::spooled_tempfile_in(MEMORY_MAX, spool),
@@ -34,7 +34,7 @@ impl Builder {
     }
 
     /// Compresses the concatenation of `inputs` as one file.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         name: String,
         part: Option<Part>,
@@ -52,7 +52,7 @@ impl Builder {
     }
 
     /// Writes the archive, and returns its index.
-    pub fn finish(mut self, output: impl Write) -> io::Result<Index> {
+    pub(super) fn finish(mut self, output: impl Write) -> io::Result<Index> {
         let mut lines = Vec::new();
         for cut in self.index.cuts.drain(..) {
             serde_json::to_writer(&mut lines, &cut)?;
@@ -85,13 +85,13 @@ fn write(index: &Index, mut body: impl Read, output: impl Write) -> io::Result<(
 }
 
 /// Returns where the index ends in an archive that starts with these bytes.
-pub fn index_end(head: &[u8]) -> Option<u64> {
+pub(crate) fn index_end(head: &[u8]) -> Option<u64> {
     let header = tar::Header::from_byte_slice(head.get(..HEADER_BYTES)?);
     header.entry_size().ok()?.checked_add(BLOCK_BYTES)
 }
 
 /// Reads the index at the start of the archive `name`, and locates its files.
-pub fn index(name: &str, head: &[u8]) -> anyhow::Result<Index> {
+pub(crate) fn index(name: &str, head: &[u8]) -> anyhow::Result<Index> {
     let mut end = index_end(head).context("it is no tar archive")?;
     let text = head.get(HEADER_BYTES..end.try_into()?);
     let mut index = Index::decode(text.context("it is truncated")?)?;
@@ -104,14 +104,14 @@ pub fn index(name: &str, head: &[u8]) -> anyhow::Result<Index> {
 
 /// Joins consecutive archives. The concatenation of gzip files is one too.
 #[derive(Default)]
-pub struct Merger {
+pub(crate) struct Merger {
     last: Index,
     files: Vec<(File, Vec<u8>)>,
 }
 
 impl Merger {
     /// Checks the next archive, and adds it.
-    pub fn add(&mut self, archive: &[u8]) -> anyhow::Result<()> {
+    pub(crate) fn add(&mut self, archive: &[u8]) -> anyhow::Result<()> {
         self.last = index("", archive)?;
         for file in self.last.files.drain(..) {
             let Some((_, start)) = file.location else {
@@ -139,7 +139,7 @@ impl Merger {
         Ok(())
     }
 
-    pub fn finish(mut self) -> io::Result<Vec<u8>> {
+    pub(super) fn finish(mut self) -> io::Result<Vec<u8>> {
         let (mut body, mut archive) = (Vec::new(), Vec::new());
         for (mut file, bytes) in self.files {
             if file.plain_bytes.is_some() {

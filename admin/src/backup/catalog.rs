@@ -19,21 +19,21 @@ const LOG: &str = "log/";
 /// A file of a backup is damaged or missing. Other errors say nothing about the backup.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Damaged(pub String);
+pub(crate) struct Damaged(pub String);
 
 impl Damaged {
-    pub fn missing(target: &Target, name: &str) -> Self {
+    pub(crate) fn missing(target: &Target, name: &str) -> Self {
         Self(format!("{target}/{name} is missing"))
     }
 
-    pub fn of(target: &Target, name: &str, why: impl std::fmt::Display) -> Self {
+    pub(super) fn of(target: &Target, name: &str, why: impl std::fmt::Display) -> Self {
         Self(format!("{target}/{name} is damaged: {why}"))
     }
 }
 
 /// The backups whose segments are read. The others end at their manifests.
 #[derive(Clone, Copy)]
-pub enum Depth<'a> {
+pub(crate) enum Depth<'a> {
     All,
     /// The last followed backup of each owner.
     Newest,
@@ -41,12 +41,12 @@ pub enum Depth<'a> {
 }
 
 /// Returns the names of all backups, complete or not.
-pub async fn ids(target: &Target) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn ids(target: &Target) -> anyhow::Result<Vec<String>> {
     let folders = target.list("").await?.folders.into_iter();
     Ok(folders.filter(|it| index::time_of(it).is_some()).collect())
 }
 
-pub async fn read(target: &Target, depth: Depth<'_>) -> anyhow::Result<Catalog> {
+pub(crate) async fn read(target: &Target, depth: Depth<'_>) -> anyhow::Result<Catalog> {
     let mut places = Vec::from_iter(
         ids(target)
             .await?
@@ -100,7 +100,7 @@ pub async fn read(target: &Target, depth: Depth<'_>) -> anyhow::Result<Catalog> 
     Ok(Catalog::new(backups, unusable.collect().await, incomplete))
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     target: &Target,
     (id, prefix, error): (String, String, anyhow::Error),
 ) -> Unusable {
@@ -115,7 +115,7 @@ pub async fn describe(
     unusable
 }
 
-pub fn warn_of_unusable(catalog: &Catalog) {
+pub(crate) fn warn_of_unusable(catalog: &Catalog) {
     for Unusable { id, error, .. } in &catalog.unusable {
         report(format_args!("warning: backup {id} is skipped: {error}"));
     }
@@ -127,7 +127,11 @@ fn is_newer(error: &anyhow::Error) -> bool {
 
 /// Reads the manifest of a backup, and checks the sizes of its files. Returns `None` if the backup
 /// is incomplete.
-pub async fn open(target: &Target, id: &str, prefix: &str) -> anyhow::Result<Option<Backup>> {
+pub(crate) async fn open(
+    target: &Target,
+    id: &str,
+    prefix: &str,
+) -> anyhow::Result<Option<Backup>> {
     let mut listing = target.list(prefix).await?;
     let manifest = match listing.files.contains_key(MANIFEST) {
         true => read_index(target, prefix, None).await?,
@@ -162,7 +166,7 @@ pub async fn open(target: &Target, id: &str, prefix: &str) -> anyhow::Result<Opt
     Ok(Some(backup))
 }
 
-pub async fn segments(target: &Target, prefix: &str) -> anyhow::Result<Segments> {
+pub(crate) async fn segments(target: &Target, prefix: &str) -> anyhow::Result<Segments> {
     let list = async || {
         anyhow::Ok(Segments::of(
             &target.list(&format!("{prefix}{SEGMENTS}")).await?.files,
@@ -176,7 +180,7 @@ pub async fn segments(target: &Target, prefix: &str) -> anyhow::Result<Segments>
 }
 
 /// Finds the last segment that can be restored.
-pub async fn read_segments(target: &Target, backup: &mut Backup) -> anyhow::Result<()> {
+pub(crate) async fn read_segments(target: &Target, backup: &mut Backup) -> anyhow::Result<()> {
     backup.segments = segments(target, &backup.prefix).await?;
     if let Some(beyond) = &backup.segments.beyond {
         let number = backup.segments.count() + 1;
@@ -252,7 +256,7 @@ async fn first_missing(
 }
 
 /// Reads the index of an archive, or else the manifest.
-pub async fn read_index(
+pub(crate) async fn read_index(
     target: &Target,
     prefix: &str,
     of: Option<&Archive>,

@@ -23,7 +23,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(15);
 /// A feed that has lasted this long was no failed attempt.
 const STABLE_AFTER: Duration = Duration::from_secs(120);
 
-pub struct Chain<'a> {
+pub(crate) struct Chain<'a> {
     product: &'a Product,
     pub feeds: BTreeMap<u32, Feed>,
     failures: BTreeMap<u32, Failure>,
@@ -38,7 +38,7 @@ struct Failure {
 
 impl<'a> Chain<'a> {
     /// Continues these streams. Other groups get snapshots.
-    pub fn new(product: &'a Product, tails: BTreeMap<u32, Tail>) -> anyhow::Result<Self> {
+    pub(super) fn new(product: &'a Product, tails: BTreeMap<u32, Tail>) -> anyhow::Result<Self> {
         let mut feeds = BTreeMap::new();
         for (group, tail) in tails {
             feeds.insert(group, Feed::start(&product.shared, group, Some(tail), 0)?);
@@ -51,7 +51,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Starts a feed for each group that lacks one.
-    pub fn start_feeds(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn start_feeds(&mut self) -> anyhow::Result<()> {
         let shared = &self.product.shared;
         for &group in shared.groups.borrow().keys() {
             let failure = self.failures.get(&group);
@@ -68,7 +68,7 @@ impl<'a> Chain<'a> {
 
     /// Returns the groups whose feeds have ended, and those that are gone. A snapshot that is being
     /// uploaded may be the last copy of its group, so its feed stays.
-    pub fn ended(&self) -> Vec<u32> {
+    pub(super) fn ended(&self) -> Vec<u32> {
         let groups = self.product.shared.groups.borrow();
         let has_ended = |(id, feed): &(&u32, &Feed)| {
             let tape = feed.tape();
@@ -82,7 +82,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Drops the feeds of these groups.
-    pub fn remove(&mut self, groups: &[u32]) {
+    pub(super) fn remove(&mut self, groups: &[u32]) {
         for group in groups {
             let feed = self.feeds.remove(group);
             let has_forked = feed.as_ref().is_some_and(|it| it.tape().history.is_some());
@@ -116,14 +116,14 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns true if a feed with a snapshot has ended.
-    pub fn has_lost_stream(&self) -> bool {
+    pub(crate) fn has_lost_stream(&self) -> bool {
         self.ended()
             .iter()
             .any(|it| self.feeds[it].tape().has_snapshot)
     }
 
     /// Returns the number of a group's snapshots that have failed; 0 while one is arriving.
-    pub fn failed_attempts(&self, group: u32) -> usize {
+    pub(crate) fn failed_attempts(&self, group: u32) -> usize {
         let is_arriving = self
             .feeds
             .get(&group)
@@ -135,7 +135,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns the groups whose streams do not grow.
-    pub fn stalled(&self) -> BTreeSet<u32> {
+    pub(crate) fn stalled(&self) -> BTreeSet<u32> {
         let is_stalled = |it: &Feed| {
             it.tape()
                 .active_at
@@ -149,7 +149,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns the groups whose writes do not arrive.
-    pub fn unread(&self) -> Vec<u32> {
+    pub(crate) fn unread(&self) -> Vec<u32> {
         let is_unread = |feed: &Feed| {
             let tape = feed.tape();
             let is_silent = tape.active_at.is_none_or(|at| at.elapsed() > SILENT_AFTER);
@@ -160,7 +160,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns the groups with slots that have no snapshot yet.
-    pub fn lacking(&self) -> Vec<u32> {
+    pub(crate) fn lacking(&self) -> Vec<u32> {
         let groups = self.product.shared.groups.borrow();
         let owners = groups.iter().filter(|it| it.1.is_owner).map(|it| *it.0);
         owners
@@ -169,7 +169,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns what keeps the backup from advancing; empty if nothing is known.
-    pub fn trouble(&self) -> String {
+    pub(crate) fn trouble(&self) -> String {
         let lacking = self
             .lacking()
             .into_iter()
@@ -188,7 +188,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns whether the feeds have reached a cut, apart from those of the `omitted` groups.
-    pub fn reach(&self, cut: &Cut, omitted: &[u32]) -> Reach {
+    pub(crate) fn reach(&self, cut: &Cut, omitted: &[u32]) -> Reach {
         let groups = cut.groups.iter().filter(|it| !omitted.contains(it.0));
         let all = groups.map(|(id, at)| {
             self.feeds
@@ -199,7 +199,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns the files since the last call, and where the streams end.
-    pub fn seal(&self) -> std::io::Result<(Vec<Piece>, BTreeMap<u32, Tail>)> {
+    pub(crate) fn seal(&self) -> std::io::Result<(Vec<Piece>, BTreeMap<u32, Tail>)> {
         let (mut pieces, mut tails) = (Vec::new(), BTreeMap::new());
         for (group, feed) in &self.feeds {
             if let Some((own, tail)) = feed.seal()? {

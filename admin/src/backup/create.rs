@@ -20,7 +20,7 @@ use super::writer::Writer;
 use crate::output::{Answer, bytes};
 use crate::progress::Bar;
 
-pub const FAILED: &str = "no backup was made";
+pub(crate) const FAILED: &str = "no backup was made";
 const TICK: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_secs(1);
 /// The limit of each pause. A pause ends as soon as the positions are read.
@@ -33,7 +33,7 @@ const REACH_MAX: Duration = Duration::from_secs(10);
 /// The snapshots of one group that must fail before it is omitted.
 const ATTEMPTS_MIN: usize = 4;
 
-pub async fn run(product: &Product, catalog: &Catalog) -> anyhow::Result<Answer> {
+pub(crate) async fn run(product: &Product, catalog: &Catalog) -> anyhow::Result<Answer> {
     let target = &product.target;
     target
         .probe()
@@ -100,7 +100,7 @@ fn truncate(pieces: &mut Vec<Piece>, point: &Point) -> std::io::Result<()> {
 
 /// Takes the snapshots, and a cut that the streams have reached. It tries these pauses. Also
 /// returns the manifest and the files.
-pub async fn first_cut(
+pub(crate) async fn first_cut(
     product: &Product,
     catalog: &Catalog,
     chain: &mut Chain<'_>,

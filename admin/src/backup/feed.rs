@@ -25,7 +25,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 const BUFFER_BYTES: usize = 128 * 1024;
 
 /// What all feeds share.
-pub struct Shared {
+pub(crate) struct Shared {
     pub login: Login,
     pub spool: Spool,
     /// The servers of each group, as the dashboard has last named them.
@@ -35,7 +35,7 @@ pub struct Shared {
 }
 
 /// A recording, which ends when it is dropped.
-pub struct Feed {
+pub(crate) struct Feed {
     reader: Arc<Reader>,
     _task: AbortOnDropHandle<()>,
 }
@@ -49,7 +49,7 @@ struct Reader {
 
 /// What was recorded.
 #[derive(Default)]
-pub struct Tape {
+pub(crate) struct Tape {
     /// `None` until the server has forked.
     pub history: Option<History>,
     /// The snapshot is complete.
@@ -70,7 +70,7 @@ pub struct Tape {
 
 impl Feed {
     /// Takes a snapshot, or continues after `tail`. Later attempts prefer other servers.
-    pub fn start(
+    pub(super) fn start(
         shared: &Arc<Shared>,
         group: u32,
         tail: Option<Tail>,
@@ -107,16 +107,16 @@ impl Feed {
         })
     }
 
-    pub fn base(&self) -> &str {
+    pub(crate) fn base(&self) -> &str {
         &self.reader.base
     }
 
-    pub fn tape(&self) -> MutexGuard<'_, Tape> {
+    pub(crate) fn tape(&self) -> MutexGuard<'_, Tape> {
         self.reader.tape()
     }
 
     /// Returns whether its files have this position.
-    pub fn reach(&self, id: &str, offset: u64) -> Reach {
+    pub(crate) fn reach(&self, id: &str, offset: u64) -> Reach {
         let tape = self.tape();
         match tape.history.as_ref().map(|it| it.reach(id, offset)) {
             Some(Reach::Now) if tape.has_snapshot => Reach::Now,
@@ -126,7 +126,7 @@ impl Feed {
     }
 
     /// Returns its snapshot and the file of that, unless [`Self::seal`] has returned them.
-    pub fn new_snapshot(&self) -> Option<(Part, PathBuf)> {
+    pub(crate) fn new_snapshot(&self) -> Option<(Part, PathBuf)> {
         let tape = self.tape();
         let snapshot = tape
             .complete
@@ -137,7 +137,7 @@ impl Feed {
 
     /// Returns the files since the last call, and where they end; `None` without a snapshot, or
     /// during its upload.
-    pub fn seal(&self) -> io::Result<Option<(Vec<Piece>, Tail)>> {
+    pub(crate) fn seal(&self) -> io::Result<Option<(Vec<Piece>, Tail)>> {
         let mut tape = self.tape();
         let Some(history) = tape
             .history

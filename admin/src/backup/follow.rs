@@ -28,7 +28,7 @@ const TICK: Duration = Duration::from_millis(250);
 const BEGIN_RETRY_MAX: Duration = Duration::from_secs(300);
 /// A backup that is this much older than `--base-every` is not continued.
 const OVERDUE_MS: i64 = 3_600_000;
-pub const UNSAVED: &str = "the last writes are not saved";
+pub(crate) const UNSAVED: &str = "the last writes are not saved";
 
 /// The backup that is being written.
 struct Current<'a> {
@@ -46,7 +46,7 @@ struct Current<'a> {
 }
 
 /// Follows until `stop`, and then saves the last writes.
-pub async fn run(
+pub(crate) async fn run(
     product: &Product,
     catalog: &Catalog,
     every_ms: i64,

@@ -17,7 +17,7 @@ use super::target::{Listing, Target};
 const TABLE: &str = "slots.json";
 
 /// Describes such a backup as a manifest would. Returns `None` if the folder is none.
-pub async fn manifest(
+pub(crate) async fn manifest(
     target: &Target,
     id: &str,
     prefix: &str,

@@ -9,7 +9,7 @@ use super::catalog::{self, Depth};
 use super::target::Target;
 use crate::output::{Answer, bytes, table, zoned_time};
 
-pub async fn run(target: &Target) -> anyhow::Result<Answer> {
+pub(crate) async fn run(target: &Target) -> anyhow::Result<Answer> {
     anyhow::ensure!(
         target.folder().is_none_or(|it| it.is_dir()),
         "{target} is no folder: check its name"

@@ -33,7 +33,7 @@ const VALKEY_9: &[u8] = b"VALKEY";
 const NOTIFIED_MAX: Duration = Duration::from_secs(2);
 
 /// A temporary server with the keys of one group.
-pub struct Group {
+pub(crate) struct Group {
     pub source: Source,
     /// Why some of its keys may differ from what the master had.
     pub doubt: Option<String>,
@@ -43,7 +43,7 @@ pub struct Group {
 }
 
 /// What is loaded.
-pub struct Loading<'a> {
+pub(crate) struct Loading<'a> {
     pub reader: &'a Reader<'a>,
     pub group: u32,
     pub place: &'a Place,
@@ -53,7 +53,7 @@ pub struct Loading<'a> {
 
 impl Loading<'_> {
     /// Checks the files, and loads them. `filter` selects the keys that count as expired.
-    pub async fn run(&self, filter: KeyFilter) -> anyhow::Result<Group> {
+    pub(super) async fn run(&self, filter: KeyFilter) -> anyhow::Result<Group> {
         let needed = self.reader.needed(self.group, self.place).await?;
         let name = format!("{}{}", self.reader.backup.prefix, needed[0].0.name);
         let mut doubt = None;
@@ -217,13 +217,13 @@ async fn count_expired(
 
 impl Group {
     /// Returns a number in the server's `INFO`.
-    pub async fn figure(&self, name: &str) -> anyhow::Result<u64> {
+    pub(crate) async fn figure(&self, name: &str) -> anyhow::Result<u64> {
         let info = sources::info(&self.source.addr, &self.source.login).await?;
         Ok(info.get(name).and_then(|it| it.parse().ok()).unwrap_or(0))
     }
 
     /// Returns the number of wanted keys that have expired. A scan finds the last ones.
-    pub async fn expired(&self) -> anyhow::Result<u64> {
+    pub(crate) async fn expired(&self) -> anyhow::Result<u64> {
         let (all, began) = (self.figure("expired_keys").await?, Instant::now());
         while self.expired[0].load(Ordering::Relaxed) < all && began.elapsed() < NOTIFIED_MAX {
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 /// Refuses a folder in the private `/tmp` or `/var/tmp` of a unit with `PrivateTmp`.
-pub fn check_lasting(folder: &Path) -> anyhow::Result<()> {
+pub(crate) fn check_lasting(folder: &Path) -> anyhow::Result<()> {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let existing = folder.ancestors().find_map(|path| path.canonicalize().ok());
     anyhow::ensure!(

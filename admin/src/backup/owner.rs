@@ -15,7 +15,7 @@ const WATCH_FOR: Duration = Duration::from_secs(12);
 const WATCH_EVERY: Duration = Duration::from_secs(2);
 
 /// Returns the catalog if the product owns the target, or may adopt it.
-pub async fn check(product: &Product, writing: &Writing) -> anyhow::Result<Catalog> {
+pub(crate) async fn check(product: &Product, writing: &Writing) -> anyhow::Result<Catalog> {
     let catalog = catalog::read(&product.target, Depth::Newest).await?;
     catalog::warn_of_unusable(&catalog);
     let Some(newest) = catalog

@@ -38,9 +38,9 @@ const AHEAD_MS_MAX: i64 = 10_000;
 /// Another process writes what this one would.
 #[derive(Debug, thiserror::Error)]
 #[error("another process follows this target: stop one of them, or choose another target")]
-pub struct Taken;
+pub(crate) struct Taken;
 
-pub struct Product {
+pub(crate) struct Product {
     dashboard: Dashboard,
     pub name: String,
     pub id: String,
@@ -60,7 +60,7 @@ pub struct Product {
 
 impl Product {
     /// Reads the product. A follower also claims its target at the dashboard.
-    pub async fn open(
+    pub(super) async fn open(
         dashboard: &Dashboard,
         writing: &Writing,
         follows: bool,
@@ -107,7 +107,7 @@ impl Product {
     }
 
     /// Polls the dashboard until this process must stop.
-    pub async fn poll(&self) -> anyhow::Error {
+    pub(crate) async fn poll(&self) -> anyhow::Error {
         loop {
             sleep(POLL_EVERY).await;
             match self.ask().await {
@@ -131,7 +131,7 @@ impl Product {
     }
 
     /// Sends a follower's last state, and aborts unfinished uploads.
-    pub async fn close(&self) {
+    pub(crate) async fn close(&self) {
         if self.follower.borrow().is_some() {
             let _ = self.ask().await;
         }
@@ -143,7 +143,7 @@ impl Product {
     }
 
     /// Reports the last index, and why no later one has all slots.
-    pub fn show(&self, last: &Index, error: &str) {
+    pub(crate) fn show(&self, last: &Index, error: &str) {
         self.update(|follower| {
             if let Some(span) = last.last_whole() {
                 (follower.newest_ms, follower.newest) = (span.to_ms, span.last);
@@ -157,7 +157,7 @@ impl Product {
     }
 
     /// Reports whether the last attempt to begin a backup has failed.
-    pub fn show_failure(&self, error: Option<&anyhow::Error>) {
+    pub(crate) fn show_failure(&self, error: Option<&anyhow::Error>) {
         self.update(|it| {
             it.failure = error
                 .map(|it| short(&format!("{it:#}")))
@@ -165,17 +165,17 @@ impl Product {
         });
     }
 
-    pub fn show_oldest(&self, time_ms: i64) {
+    pub(crate) fn show_oldest(&self, time_ms: i64) {
         self.update(|it| it.oldest_ms = time_ms);
     }
 
     /// Reports the first and the last time in the target, after `create`.
-    pub async fn note_saved(&self, reach_ms: (i64, i64)) {
+    pub(crate) async fn note_saved(&self, reach_ms: (i64, i64)) {
         note_reach(&self.dashboard, &self.target, reach_ms).await;
     }
 
     /// Returns true if the dashboard's cuts no longer follow this one.
-    pub fn has_gone_back(&self, end: Sequence) -> bool {
+    pub(crate) fn has_gone_back(&self, end: Sequence) -> bool {
         let ahead_ms = self
             .cuts
             .borrow()
@@ -209,7 +209,7 @@ impl Product {
     }
 
     /// Asks for a cut with the records.
-    pub async fn cut(&self, pause_ms: u64) -> anyhow::Result<TakenCut> {
+    pub(crate) async fn cut(&self, pause_ms: u64) -> anyhow::Result<TakenCut> {
         let query = CutQuery {
             pause_ms,
             partial: true,
@@ -249,7 +249,7 @@ fn query(last: Option<&Cut>, follower: Option<Follower>) -> CutsQuery {
 }
 
 /// Returns the id of the product; empty if its dashboard is that of Codis 3.2.
-pub async fn id(dashboard: &Dashboard) -> anyhow::Result<String> {
+pub(crate) async fn id(dashboard: &Dashboard) -> anyhow::Result<String> {
     let query = CutsQuery {
         after_ms: i64::MAX,
         ..CutsQuery::default()
@@ -268,7 +268,7 @@ fn is_codis32(error: &anyhow::Error) -> bool {
 }
 
 /// Sends a note that may arrive twice.
-pub async fn put(
+pub(crate) async fn put(
     dashboard: &Dashboard,
     (call, parameters): (&str, &[&str]),
     body: &(impl serde::Serialize + Sync),
@@ -295,7 +295,7 @@ async fn note_reach(dashboard: &Dashboard, target: &Target, reach_ms: (i64, i64)
 }
 
 /// Reports what is left in a target, if the dashboard's product has backups there.
-pub async fn note_pruned(dashboard: &Dashboard, target: &Target, left: &Catalog) {
+pub(crate) async fn note_pruned(dashboard: &Dashboard, target: &Target, left: &Catalog) {
     if let Some(reach_ms) = id(dashboard).await.ok().and_then(|it| left.reach_ms(&it)) {
         note_reach(dashboard, target, reach_ms).await;
     }

@@ -15,7 +15,7 @@ use crate::command::Keep;
 use crate::output::Answer;
 
 /// Also returns the backups that are left, if any were deleted.
-pub async fn run(
+pub(crate) async fn run(
     target: &Target,
     keep: Keep,
     is_confirmed: bool,
@@ -118,14 +118,14 @@ async fn test_files(
 }
 
 /// Deletes a backup. It is off the list before any of its data is deleted.
-pub async fn delete(target: &Target, id: &str) -> anyhow::Result<()> {
+pub(crate) async fn delete(target: &Target, id: &str) -> anyhow::Result<()> {
     for name in [SUMS, MANIFEST, "slots.json", ""] {
         target.remove(&format!("{id}/{name}")).await?;
     }
     Ok(())
 }
 
-pub async fn release(target: &Target, id: &str) -> anyhow::Result<Answer> {
+pub(crate) async fn release(target: &Target, id: &str) -> anyhow::Result<Answer> {
     let exists = catalog::ids(target).await?.iter().any(|it| it == id);
     ensure!(
         exists,

@@ -21,7 +21,7 @@ const RANGE_BYTES: u64 = 2 << 20;
 const COMPRESSED_BYTES: usize = 16 * 1024;
 
 /// Checks files, and passes the given number of plain bytes of each to `sink`.
-pub async fn read_files(
+pub(crate) async fn read_files(
     (target, prefix): (&Target, &str),
     files: &[(File, u64)],
     mut sink: impl AsyncFnMut(&[u8]) -> anyhow::Result<()>,
@@ -82,7 +82,7 @@ pub async fn read_files(
 }
 
 /// Compares files with their checksums.
-pub async fn check<'a>(
+pub(crate) async fn check<'a>(
     from: (&Target, &str),
     files: impl IntoIterator<Item = &'a File>,
 ) -> anyhow::Result<()> {
@@ -91,7 +91,7 @@ pub async fn check<'a>(
 }
 
 /// A backup up to a moment.
-pub struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     pub target: &'a Target,
     pub backup: &'a Backup,
     /// It also reads the segments after that moment.
@@ -102,7 +102,7 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub fn new(target: &'a Target, backup: &'a Backup, moment: Moment) -> Self {
+    pub(super) fn new(target: &'a Target, backup: &'a Backup, moment: Moment) -> Self {
         Self {
             target,
             backup,
@@ -113,12 +113,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub fn folder(&self) -> (&'a Target, &'a str) {
+    pub(super) fn folder(&self) -> (&'a Target, &'a str) {
         (self.target, &self.backup.prefix)
     }
 
     /// Runs `read` on the indexes. It is repeated if it fails after the follower has merged some.
-    pub async fn with_chunks<T>(
+    pub(crate) async fn with_chunks<T>(
         &self,
         mut read: impl AsyncFnMut(&[Chunk]) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
@@ -175,7 +175,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the cut of its moment.
-    pub async fn cut(&self) -> anyhow::Result<Point> {
+    pub(crate) async fn cut(&self) -> anyhow::Result<Point> {
         let find = async |chunks: &[Chunk]| {
             let mut cuts = Vec::new();
             for chunk in log::around(chunks, self.moment) {
@@ -189,7 +189,10 @@ impl<'a> Reader<'a> {
     }
 
     /// Folds all cuts in order.
-    pub async fn fold_cuts<T: Default>(&self, add: impl Fn(&mut T, Point)) -> anyhow::Result<T> {
+    pub(crate) async fn fold_cuts<T: Default>(
+        &self,
+        add: impl Fn(&mut T, Point),
+    ) -> anyhow::Result<T> {
         let fold = async |chunks: &[Chunk]| {
             let mut all = stream::iter(chunks)
                 .map(|it| self.cuts(it))
@@ -204,13 +207,17 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns what [`log::needed`] does.
-    pub async fn needed(&self, group: u32, place: &Place) -> anyhow::Result<Vec<(File, u64)>> {
+    pub(crate) async fn needed(
+        &self,
+        group: u32,
+        place: &Place,
+    ) -> anyhow::Result<Vec<(File, u64)>> {
         self.with_chunks(async |it| Ok(log::needed(it, group, place)?))
             .await
     }
 
     /// Passes the stream from a snapshot to a place to `sink`.
-    pub async fn stream(
+    pub(crate) async fn stream(
         &self,
         (group, place): (u32, &Place),
         mut sink: impl AsyncFnMut(&[u8]) -> anyhow::Result<()>,

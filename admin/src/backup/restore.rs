@@ -35,7 +35,7 @@ use crate::dashboard::Dashboard;
 use crate::import::masters::Masters;
 use crate::output::Answer;
 
-pub const INCOMPLETE: &str = "the restore is incomplete: repeat this command. Cause";
+pub(crate) const INCOMPLETE: &str = "the restore is incomplete: repeat this command. Cause";
 const UNCHANGED: &str = "nothing was changed";
 /// The keys of the product's own steps.
 const TEMPORARY: &[u8] = b"codis:tmp:";
@@ -67,7 +67,7 @@ struct Job<'a> {
     bytes: u64,
 }
 
-pub async fn run(
+pub(crate) async fn run(
     dashboard: &Dashboard,
     wanted: &BackupRestore,
     stop: &CancellationToken,

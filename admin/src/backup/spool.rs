@@ -23,7 +23,7 @@ const PREFIXES: [&str; 2] = [".incomplete.codis-", ".incomplete.timer-"];
 const REMOTE: [u32; 5] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x6573_5546, 0x00c3_6400];
 
 /// The folder is deleted with this value, or by the next command if this process is killed.
-pub struct Spool {
+pub(crate) struct Spool {
     folder: TempDir,
     _lock: File,
     /// The bytes of streams in it, and their limit.
@@ -35,12 +35,12 @@ pub struct Spool {
 
 impl Spool {
     /// Creates one in the directory for temporary files.
-    pub fn temporary(limit: u64) -> anyhow::Result<Self> {
+    pub(crate) fn temporary(limit: u64) -> anyhow::Result<Self> {
         Self::new(&temporary_dir(), limit)
     }
 
     /// Creates one for writing to a target. In a local folder, the files then need no copy.
-    pub fn near(target: &Target, limit: u64) -> anyhow::Result<Self> {
+    pub(crate) fn near(target: &Target, limit: u64) -> anyhow::Result<Self> {
         let Some(folder) = target.prepare()? else {
             return Self::temporary(limit);
         };
@@ -69,16 +69,16 @@ impl Spool {
         }
     }
 
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         self.folder.path()
     }
 
-    pub fn file(&self) -> io::Result<(File, TempPath)> {
+    pub(super) fn file(&self) -> io::Result<(File, TempPath)> {
         Ok(NamedTempFile::new_in(self.path())?.into_parts())
     }
 
     /// Creates its folder again, in case that was deleted with the target.
-    pub fn recreate(&self) -> anyhow::Result<()> {
+    pub(crate) fn recreate(&self) -> anyhow::Result<()> {
         let created = DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -87,7 +87,7 @@ impl Spool {
     }
 
     /// Returns the free bytes of its disk, unless a snapshot is known not to fit.
-    pub fn room(&self) -> anyhow::Result<u64> {
+    pub(crate) fn room(&self) -> anyhow::Result<u64> {
         let free = usage::disk(self.path()).map_or(u64::MAX, |it| it.free());
         let too_few = self.too_few.load(Ordering::Relaxed);
         anyhow::ensure!(
@@ -99,32 +99,32 @@ impl Spool {
     }
 
     /// Records the room that a snapshot has exhausted; `None` if it has fitted.
-    pub fn note_snapshot(&self, exhausted: Option<u64>) {
+    pub(crate) fn note_snapshot(&self, exhausted: Option<u64>) {
         self.too_few
             .store(exhausted.unwrap_or(0), Ordering::Relaxed);
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.used.load(Ordering::Relaxed) >= self.limit
     }
 
-    pub fn is_half_full(&self) -> bool {
+    pub(crate) fn is_half_full(&self) -> bool {
         self.used.load(Ordering::Relaxed) >= self.limit / 2
     }
 
-    pub fn charge(&self) -> Charge {
+    pub(crate) fn charge(&self) -> Charge {
         Charge(self.used.clone(), 0)
     }
 }
 
 /// Returns the directory for temporary files. `/tmp` is often in memory.
-pub fn temporary_dir() -> PathBuf {
+pub(crate) fn temporary_dir() -> PathBuf {
     let chosen = std::env::var_os("TMPDIR").filter(|it| !it.is_empty());
     chosen.map_or_else(|| "/var/tmp".into(), PathBuf::from)
 }
 
 /// Deletes the spools of processes that were killed.
-pub fn remove_abandoned(parent: &Path) {
+pub(crate) fn remove_abandoned(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_spool = PREFIXES
             .iter()
@@ -141,10 +141,10 @@ pub fn remove_abandoned(parent: &Path) {
 }
 
 /// Counts bytes against the limit of a spool until it is dropped.
-pub struct Charge(Arc<AtomicU64>, u64);
+pub(crate) struct Charge(Arc<AtomicU64>, u64);
 
 impl Charge {
-    pub fn add(&mut self, bytes: u64) {
+    pub(crate) fn add(&mut self, bytes: u64) {
         self.0.fetch_add(bytes, Ordering::Relaxed);
         self.1 += bytes;
     }
@@ -157,7 +157,7 @@ impl Drop for Charge {
 }
 
 /// A complete file in the spool.
-pub struct Piece {
+pub(crate) struct Piece {
     pub path: TempPath,
     pub part: Part,
     /// Its size and its checksum, if they were computed while it was written.
@@ -165,7 +165,7 @@ pub struct Piece {
     pub charge: Charge,
 }
 
-pub fn digest_of_file(path: &Path) -> io::Result<Digest> {
+pub(crate) fn digest_of_file(path: &Path) -> io::Result<Digest> {
     let mut hashing = Hashing::new(io::sink());
     io::copy(
         &mut BufReader::with_capacity(1 << 20, File::open(path)?),

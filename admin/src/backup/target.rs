@@ -21,15 +21,15 @@ use futures_util::FutureExt as _;
 use super::catalog::Damaged;
 
 /// The reads that one task has in flight.
-pub const READS_AT_ONCE: usize = 32;
+pub(crate) const READS_AT_ONCE: usize = 32;
 /// How long a command tries to delete what it has left unfinished.
-pub const CLEAN_UP_MAX: Duration = Duration::from_secs(5);
+pub(crate) const CLEAN_UP_MAX: Duration = Duration::from_secs(5);
 /// Two archives are equal if these bytes are, because they have the checksum of the index.
 const HEAD: Range<u64> = 0..1024;
 const S3: &str = "s3://";
 
 /// A place for backups. It displays as its absolute name.
-pub struct Target {
+pub(crate) struct Target {
     name: String,
     store: Store,
 }
@@ -41,14 +41,14 @@ enum Store {
 
 /// The contents of one folder.
 #[derive(Debug, Default)]
-pub struct Listing {
+pub(super) struct Listing {
     pub folders: BTreeSet<String>,
     /// With their sizes.
     pub files: BTreeMap<String, u64>,
 }
 
 /// Returns the name by which the dashboard knows a target.
-pub fn name_of(text: &str) -> anyhow::Result<String> {
+pub(crate) fn name_of(text: &str) -> anyhow::Result<String> {
     if text.starts_with(S3) {
         check_address("the target", text.split('/').nth(2).unwrap_or_default())?;
         return Ok(text.trim_end_matches('/').to_owned());
@@ -68,7 +68,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    pub fn open(text: &str) -> anyhow::Result<Self> {
+    pub(super) fn open(text: &str) -> anyhow::Result<Self> {
         let name = name_of(text)?;
         let store = match name.strip_prefix(S3) {
             Some(path) => Store::Bucket(
@@ -82,7 +82,7 @@ impl Target {
     }
 
     /// Returns its path, if it is a folder.
-    pub fn folder(&self) -> Option<&Path> {
+    pub(super) fn folder(&self) -> Option<&Path> {
         match &self.store {
             Store::Folder(path) => Some(path),
             Store::Bucket(_) => None,
@@ -91,7 +91,7 @@ impl Target {
 
     /// Creates it, if it is a missing folder. Returns that folder if it may have this process's
     /// temporary files: its owner could replace those of root.
-    pub fn prepare(&self) -> anyhow::Result<Option<&Path>> {
+    pub(crate) fn prepare(&self) -> anyhow::Result<Option<&Path>> {
         let Some(path) = self.folder() else {
             return Ok(None);
         };
@@ -100,7 +100,7 @@ impl Target {
     }
 
     /// Lists a folder. One that does not exist is empty.
-    pub async fn list(&self, dir: &str) -> anyhow::Result<Listing> {
+    pub(super) async fn list(&self, dir: &str) -> anyhow::Result<Listing> {
         let listed = match &self.store {
             Store::Folder(root) => folder::list(&root.join(dir)).map_err(Into::into),
             Store::Bucket(bucket) => bucket.list(dir).boxed_local().await,
@@ -109,12 +109,12 @@ impl Target {
     }
 
     /// Returns the start of a command for this target.
-    pub fn command(&self, verb: &str) -> String {
+    pub(super) fn command(&self, verb: &str) -> String {
         format!("codis-admin backup {verb} {}", shell_word(&self.name))
     }
 
     /// Returns why requests are being retried, if they are.
-    pub fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<String> {
         Some(self.bucket()?.retries.trouble.borrow().clone()).filter(|it| !it.is_empty())
     }
 
@@ -138,12 +138,12 @@ impl Target {
     }
 
     /// Returns a small file, if it exists.
-    pub async fn read(&self, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
+    pub(super) async fn read(&self, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
         self.read_range(name, 0..u64::MAX).await
     }
 
     /// Returns a range of a file that must exist.
-    pub async fn require(&self, name: &str, range: Range<u64>) -> anyhow::Result<Vec<u8>> {
+    pub(crate) async fn require(&self, name: &str, range: Range<u64>) -> anyhow::Result<Vec<u8>> {
         Ok(self
             .read_range(name, range)
             .await?
@@ -151,7 +151,7 @@ impl Target {
     }
 
     /// Checks that files can be written and read.
-    pub async fn probe(&self) -> anyhow::Result<()> {
+    pub(super) async fn probe(&self) -> anyhow::Result<()> {
         let name = format!(".probe-{:016x}", codis_runtime::identity::random()?);
         self.create(&name, b"probe").await?;
         let read = self.require(&name, 0..u64::MAX).await;
@@ -164,14 +164,14 @@ impl Target {
     }
 
     /// Aborts the uploads that this process has not finished.
-    pub async fn abort_uploads(&self) {
+    pub(crate) async fn abort_uploads(&self) {
         if let Some(bucket) = self.bucket() {
             bucket.abort_own_uploads().await;
         }
     }
 
     /// Like [`Self::create`], for a local archive of any size.
-    pub async fn create_from(&self, name: &str, local: &Path) -> anyhow::Result<bool> {
+    pub(crate) async fn create_from(&self, name: &str, local: &Path) -> anyhow::Result<bool> {
         if std::fs::metadata(local)?.len() <= bucket::PART_BYTES {
             return self.create(name, &std::fs::read(local)?).await;
         }
@@ -188,7 +188,7 @@ impl Target {
     }
 
     /// Stores a local file durably.
-    pub async fn put(&self, name: &str, local: &Path) -> anyhow::Result<()> {
+    pub(super) async fn put(&self, name: &str, local: &Path) -> anyhow::Result<()> {
         let stored = match &self.store {
             Store::Folder(root) => {
                 let (local, root, name) = (local.to_owned(), root.clone(), name.to_owned());
@@ -200,7 +200,7 @@ impl Target {
     }
 
     /// Stores a small file atomically. Returns false if the name has other contents.
-    pub async fn create(&self, name: &str, bytes: &[u8]) -> anyhow::Result<bool> {
+    pub(super) async fn create(&self, name: &str, bytes: &[u8]) -> anyhow::Result<bool> {
         let created = match &self.store {
             Store::Folder(root) => {
                 let (bytes, root, name) = (bytes.to_owned(), root.clone(), name.to_owned());
@@ -214,7 +214,7 @@ impl Target {
     }
 
     /// Deletes a file, or a folder with all its contents.
-    pub async fn remove(&self, name: &str) -> anyhow::Result<()> {
+    pub(super) async fn remove(&self, name: &str) -> anyhow::Result<()> {
         let removed = match &self.store {
             Store::Folder(root) => {
                 let (root, name) = (root.clone(), name.to_owned());
@@ -227,7 +227,7 @@ impl Target {
 }
 
 /// Runs slow work on another thread, so that the streams are still read.
-pub async fn aside<T: Send + 'static>(
+pub(crate) async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     Ok(tokio::task::spawn_blocking(work).await??)

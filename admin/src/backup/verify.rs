@@ -20,7 +20,7 @@ use crate::progress::Bar;
 
 const FILES_AT_ONCE: usize = 4;
 
-pub async fn run(target: &Target, id: Option<&str>) -> anyhow::Result<Answer> {
+pub(crate) async fn run(target: &Target, id: Option<&str>) -> anyhow::Result<Answer> {
     let catalog = catalog::read(target, id.map_or(Depth::All, Depth::One)).await?;
     let is_meant = |other: &str| id.is_none_or(|it| it == other);
     let unusable = catalog.unusable.iter().filter(|it| is_meant(&it.id));

@@ -22,7 +22,7 @@ const FILES_AT_ONCE: usize = 4;
 
 /// The end of one backup.
 #[derive(Clone)]
-pub struct Writer {
+pub(crate) struct Writer {
     pub id: String,
     pub manifest: Index,
     /// The number of the last segment, and its index.
@@ -31,7 +31,7 @@ pub struct Writer {
 }
 
 /// A segment in the spool.
-pub struct Segment {
+pub(crate) struct Segment {
     index: Index,
     archive: TempPath,
     /// The records, by name. They are outside the archive.
@@ -42,7 +42,7 @@ pub struct Segment {
 
 impl Writer {
     /// Stores a new backup. `manifest` has its cut.
-    pub async fn begin(
+    pub(super) async fn begin(
         target: &Target,
         mut manifest: Index,
         records: &Value,
@@ -97,7 +97,7 @@ impl Writer {
     }
 
     /// Returns the name of a later file without its extension.
-    pub fn stem(&self, Part { group, base, .. }: &Part) -> String {
+    pub(crate) fn stem(&self, Part { group, base, .. }: &Part) -> String {
         match self
             .manifest
             .tails
@@ -111,7 +111,7 @@ impl Writer {
 
     /// Compresses the next segment. The snapshots among `pieces` must be in the target. `records`
     /// is `None` if they have not changed.
-    pub async fn prepare(
+    pub(crate) async fn prepare(
         &self,
         spool: &Spool,
         mut index: Index,
@@ -164,7 +164,11 @@ impl Writer {
     }
 
     /// Stores a segment. After an error it may be called again with the same one.
-    pub async fn append(&mut self, target: &Target, segment: &Segment) -> anyhow::Result<()> {
+    pub(super) async fn append(
+        &mut self,
+        target: &Target,
+        segment: &Segment,
+    ) -> anyhow::Result<()> {
         let (id, number) = (&self.id, self.number + 1);
         for (name, path) in &segment.others {
             target.put(&format!("{id}/{name}"), path).await?;
@@ -177,7 +181,7 @@ impl Writer {
 }
 
 /// Merges the archives that are due, and deletes those that an earlier call has merged.
-pub async fn merge(target: &Target, id: &str, segments: &Segments) -> anyhow::Result<()> {
+pub(crate) async fn merge(target: &Target, id: &str, segments: &Segments) -> anyhow::Result<()> {
     let name = |it: &Archive| format!("{id}/{}", it.name);
     if let run @ [first, .., last] = segments.to_merge() {
         let read =

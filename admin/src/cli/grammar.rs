@@ -251,7 +251,7 @@ const SWITCHES: &[(&str, &str)] = &[
 ];
 
 /// Builds the parser.
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let value =
         |&(name, short, shown, help): &(&'static str, Option<char>, &'static str, &'static str)| {
             let arg = Arg::new(name).long(name).value_name(shown).help(help);

@@ -22,7 +22,7 @@ Exit codes: 0 done, 1 refused or failed. A failed change says whether it was sto
 `status` exits 0 only if all is well.";
 
 /// Returns true if the arguments have a sub-command, or ask for the general help.
-pub fn is_meant(arguments: &[String]) -> bool {
+pub(crate) fn is_meant(arguments: &[String]) -> bool {
     let mut words = Vec::new();
     let mut rest = arguments.iter().map(String::as_str);
     while let Some(word) = rest.next() {
@@ -60,7 +60,7 @@ fn command() -> clap::Command {
 }
 
 /// Parses the command line; `dashboard` is the default for `--dashboard`.
-pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
+pub(crate) fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
     let matches = sections::grouped(command()).try_get_matches_from(words);
     let matches = matches.map_err(Refusal::Grammar)?;
     let refuse = |text: &str| Err(Refusal::Pattern(text.to_owned()));
@@ -87,7 +87,7 @@ pub fn parse(words: Vec<String>, dashboard: Option<String>) -> Result<Request, R
 }
 
 /// Returns the script that completes sub-commands and flags in `shell`.
-pub fn completions(shell: clap_complete::Shell) -> Vec<u8> {
+pub(crate) fn completions(shell: clap_complete::Shell) -> Vec<u8> {
     let (flags, mut all) = (grammar::command(), command());
     let known: Vec<clap::Id> = all.get_arguments().map(Arg::get_id).cloned().collect();
     let named = flags.get_arguments().filter(|arg| !arg.is_positional());

@@ -17,7 +17,7 @@ impl Invocation {
     ///
     /// # Errors
     /// The password of the coordinator cannot be read.
-    pub fn request(&self) -> anyhow::Result<Request> {
+    pub(crate) fn request(&self) -> anyhow::Result<Request> {
         let (options, verb) = (&self.options, self.action.verb);
         let command = match self.action.target {
             Target::Dashboard => Command::Dashboard(dashboard(verb, self.action.form, options)?),

@@ -11,7 +11,7 @@ use jiff::{Timestamp, Zoned};
 
 use super::values::seconds;
 
-pub const BACKUP_HELP: &str = "\
+pub(crate) const BACKUP_HELP: &str = "\
 TARGET is a folder or s3://BUCKET/PREFIX. S3 uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
 AWS_REGION and AWS_ENDPOINT, or AWS_PROFILE. The password of the servers is in CODIS_PRODUCT_AUTH
 or CODIS_PRODUCT_AUTH_FILE. For an ACL user, set CODIS_PRODUCT_AUTH_USER and
@@ -26,7 +26,7 @@ Examples:
 /// A command for backups.
 #[derive(Debug, Subcommand)]
 #[expect(clippy::large_enum_variant, reason = "a process has one")]
-pub enum BackupCommand {
+pub(crate) enum BackupCommand {
     /// Save the records and all keys as of one instant
     Create(Writing),
     /// Save all writes until it is stopped, so that any second can be restored
@@ -81,7 +81,7 @@ pub enum BackupCommand {
 
 /// The arguments of the commands that write backups.
 #[derive(Args, Debug)]
-pub struct Writing {
+pub(crate) struct Writing {
     /// A folder, or s3://BUCKET/PREFIX
     pub target: String,
     /// Accept a target whose backups are of a lost cluster with the same name
@@ -97,7 +97,7 @@ pub struct Writing {
 
 /// The arguments of `backup restore`.
 #[derive(Args, Debug)]
-pub struct BackupRestore {
+pub(crate) struct BackupRestore {
     /// A folder, or s3://BUCKET/PREFIX
     pub target: String,
     /// The backup, as of its start [default: the newest time]
@@ -134,7 +134,7 @@ pub struct BackupRestore {
 
 /// Which backups `prune` keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub(crate) enum Keep {
     /// This many of the newest.
     Count(usize),
     /// Those that reach into this many last seconds.
@@ -173,7 +173,7 @@ impl fmt::Display for Keep {
 
 impl BackupCommand {
     /// Returns true if it calls the dashboard.
-    pub const fn needs_dashboard(&self) -> bool {
+    pub(crate) const fn needs_dashboard(&self) -> bool {
         !matches!(
             self,
             Self::List { .. } | Self::Verify { .. } | Self::Prune { .. } | Self::Release { .. }

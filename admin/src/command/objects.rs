@@ -4,38 +4,38 @@ use clap::{Args, Subcommand};
 
 use super::values::{Databases, ProxyName, Slots, seconds};
 
-pub const GROUP_EXAMPLES: &str = "Examples:
+pub(crate) const GROUP_EXAMPLES: &str = "Examples:
   codis-admin group list
   codis-admin group create 4
   codis-admin group add-server 4 10.0.0.20:6381
   codis-admin group promote 1 10.0.0.21:6380
   codis-admin group pause 1 --for 30m --note 'replacing a switch'";
-pub const SLOTS_EXAMPLES: &str = "Examples:
+pub(crate) const SLOTS_EXAMPLES: &str = "Examples:
   codis-admin slots list --watch
   codis-admin slots move 0-127 --to 4 --wait
   codis-admin slots move --from 1 --count 64 --to 4
   codis-admin slots rebalance --by memory --confirm --wait";
-pub const DB_EXAMPLES: &str = "Examples:
+pub(crate) const DB_EXAMPLES: &str = "Examples:
   codis-admin db list
   codis-admin db check
   codis-admin db pin 1-15
   codis-admin db pin 3 4 --slot 17
   codis-admin db move 3 --to 2 --wait";
-pub const PROXY_EXAMPLES: &str = "Examples:
+pub(crate) const PROXY_EXAMPLES: &str = "Examples:
   codis-admin proxy list
   codis-admin proxy add 10.0.0.23:11080
   codis-admin proxy remove 2";
-pub const SENTINEL_EXAMPLES: &str = "Examples:
+pub(crate) const SENTINEL_EXAMPLES: &str = "Examples:
   codis-admin sentinel list
   codis-admin sentinel add 10.0.0.20:26379";
-pub const IMPORT_EXAMPLES: &str = "Examples:
+pub(crate) const IMPORT_EXAMPLES: &str = "Examples:
   codis-admin import run 10.0.1.5:6379 --dry-run
   codis-admin import run 10.0.1.5:6379,10.0.1.6:6379 --cut-over
   codis-admin import verify dump.rdb";
 
 /// A command for groups.
 #[derive(Debug, Subcommand)]
-pub enum GroupCommand {
+pub(crate) enum GroupCommand {
     /// List all servers with their role, state, lag, memory and requests
     List,
     /// Create an empty group
@@ -156,7 +156,7 @@ pub enum GroupCommand {
 
 /// A command for slots.
 #[derive(Debug, Subcommand)]
-pub enum SlotsCommand {
+pub(crate) enum SlotsCommand {
     /// List the slots of each group, and the migrations
     List,
     /// Migrate slots with their keys to another group
@@ -252,7 +252,7 @@ pub enum SlotsCommand {
 
 /// A command for databases.
 #[derive(Debug, Subcommand)]
-pub enum DbCommand {
+pub(crate) enum DbCommand {
     /// List the databases with their slot, group and number of keys
     List,
     /// Keep all keys of an empty database in one slot, so that every command works there
@@ -296,7 +296,7 @@ pub enum DbCommand {
 
 /// The arguments of `db check`.
 #[derive(Args, Debug)]
-pub struct DbCheck {
+pub(crate) struct DbCheck {
     /// Forget the counts first, after you have corrected an application
     #[arg(long)]
     pub reset: bool,
@@ -304,7 +304,7 @@ pub struct DbCheck {
 
 /// A command for proxies.
 #[derive(Debug, Subcommand)]
-pub enum ProxyCommand {
+pub(crate) enum ProxyCommand {
     /// List all proxies with their state, requests and clients
     List,
     /// Register a proxy and bring it online
@@ -337,7 +337,7 @@ pub enum ProxyCommand {
 
 /// A command for sentinels.
 #[derive(Debug, Subcommand)]
-pub enum SentinelCommand {
+pub(crate) enum SentinelCommand {
     /// List all sentinels with their state
     List,
     /// Add a sentinel
@@ -359,7 +359,7 @@ pub enum SentinelCommand {
 
 /// A command for imports.
 #[derive(Debug, Subcommand)]
-pub enum ImportCommand {
+pub(crate) enum ImportCommand {
     /// Import the data while the source keeps serving clients
     Run {
         /// What to import.
@@ -378,7 +378,7 @@ pub enum ImportCommand {
 
 /// The source of an import.
 #[derive(Args, Debug)]
-pub struct Source {
+pub(crate) struct Source {
     /// Servers (HOST:PORT, redis://... or rediss://...?ca=FILE&cert=FILE&key=FILE), a node of a
     /// Redis Cluster, or RDB and append-only files, separated by commas
     #[arg(value_name = "SOURCE")]

@@ -5,34 +5,34 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use super::values::seconds;
 
-pub const KEYS_EXAMPLES: &str = "Examples:
+pub(crate) const KEYS_EXAMPLES: &str = "Examples:
   codis-admin keys hot --watch
   codis-admin keys hot --last 5m --group 2
   codis-admin keys big
   codis-admin keys find user:1000";
-pub const CLIENT_EXAMPLES: &str = "Examples:
+pub(crate) const CLIENT_EXAMPLES: &str = "Examples:
   codis-admin client list --group-by host
   codis-admin client list --host 10.0.20.7 --by bytes
   codis-admin client kill --name report-job";
-pub const MONITOR_EXAMPLES: &str = "Examples:
+pub(crate) const MONITOR_EXAMPLES: &str = "Examples:
   codis-admin monitor --key 'user:*' --command set,del
   codis-admin monitor --client 10.0.20.7 --count 100";
-pub const SERVER_EXAMPLES: &str = "Examples:
+pub(crate) const SERVER_EXAMPLES: &str = "Examples:
   codis-admin server set maxmemory 8gb
   codis-admin server set maxmemory-policy allkeys-lru --group 2
   codis-admin server settings --allowed";
-pub const HOST_EXAMPLES: &str = "Examples:
+pub(crate) const HOST_EXAMPLES: &str = "Examples:
   codis-admin host drain 10.0.10.21 --note 'new kernel'
   codis-admin host resume 10.0.10.21
   codis-admin host zone 10.0.10.21 rack-2
   codis-admin group balance";
-pub const SPARE_EXAMPLES: &str = "Examples:
+pub(crate) const SPARE_EXAMPLES: &str = "Examples:
   codis-admin spare add 10.0.10.26:6379
   codis-admin spare list";
 
 /// A command for keys.
 #[derive(Debug, Subcommand)]
-pub enum KeysCommand {
+pub(crate) enum KeysCommand {
     /// List the keys with the most requests and the most bytes
     Hot {
         /// The period, at most 15m
@@ -59,7 +59,7 @@ pub enum KeysCommand {
 
 /// The arguments of `keys big`.
 #[derive(Args, Debug)]
-pub struct Big {
+pub(crate) struct Big {
     /// Scan only this group
     #[arg(long, value_name = "GROUP", value_parser = clap::value_parser!(u32).range(1..))]
     pub group: Option<u32>,
@@ -76,7 +76,7 @@ pub struct Big {
 
 /// A command for clients.
 #[derive(Debug, Subcommand)]
-pub enum ClientCommand {
+pub(crate) enum ClientCommand {
     /// Rank the clients of all proxies by their load during one second
     List {
         /// Which clients to list.
@@ -101,7 +101,7 @@ pub enum ClientCommand {
 
 /// A selection of clients.
 #[derive(Args, Debug)]
-pub struct Clients {
+pub(crate) struct Clients {
     /// The connection with this id
     #[arg(long)]
     pub id: Option<u64>,
@@ -121,7 +121,7 @@ pub struct Clients {
 
 /// The arguments of `monitor`.
 #[derive(Args, Debug)]
-pub struct Monitor {
+pub(crate) struct Monitor {
     /// Only requests with a key that matches this pattern
     #[arg(long, value_name = "PATTERN")]
     pub key: Option<std::ffi::OsString>,
@@ -141,7 +141,7 @@ pub struct Monitor {
 
 /// A command for the settings of servers.
 #[derive(Debug, Subcommand)]
-pub enum ServerCommand {
+pub(crate) enum ServerCommand {
     /// List the settings that are stored with the cluster
     Settings {
         /// List those that can be stored instead, with their values
@@ -177,7 +177,7 @@ pub enum ServerCommand {
 
 /// A command for hosts.
 #[derive(Debug, Subcommand)]
-pub enum HostCommand {
+pub(crate) enum HostCommand {
     /// List the hosts with their processes, and what the loss of each would break
     List,
     /// Prepare a host to be stopped: move its masters away, and make its proxy unready
@@ -211,7 +211,7 @@ pub enum HostCommand {
 
 /// A command for spare servers.
 #[derive(Debug, Subcommand)]
-pub enum SpareCommand {
+pub(crate) enum SpareCommand {
     /// List the spares, and the servers that they have replaced
     List,
     /// Add an empty, running server that belongs to no group
@@ -233,7 +233,7 @@ pub enum SpareCommand {
 
 /// Commands for records that the running cluster contradicts.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-pub enum RecordsCommand {
+pub(crate) enum RecordsCommand {
     /// Compare the records with the running cluster, and adopt its newer state
     #[command(after_help = "Example:\n  codis-admin records recover --from 10.0.10.23:11080")]
     Recover {

@@ -69,7 +69,7 @@ const CHANGES: [&str; 16] = [
 
 /// A command that installs a cluster.
 #[derive(Debug, Subcommand)]
-pub enum SetupCommand {
+pub(crate) enum SetupCommand {
     /// Describe a new cluster or change its hosts, and write a bundle for each host
     #[command(after_help = INIT_HELP)]
     Init(Box<Init>),
@@ -93,7 +93,7 @@ pub enum SetupCommand {
         .conflicts_with_all(CHANGES)
         .conflicts_with_all(["recover", "fetch"])
 )]
-pub struct Init {
+pub(crate) struct Init {
     /// The folder for the description, the secrets and the bundles; it names a new cluster
     pub folder: PathBuf,
     /// Three hosts or more; for an existing cluster, those to add
@@ -198,7 +198,7 @@ fn shared_passwords(text: &str) -> Result<BTreeSet<Password>, &'static str> {
 
 /// The arguments of `join`.
 #[derive(Args, Debug)]
-pub struct Join {
+pub(crate) struct Join {
     /// The bundle that `init` has written for this host; - is standard input
     pub bundle: PathBuf,
     /// The cluster does not exist yet. Never use it for a host of one that has run
@@ -217,7 +217,7 @@ pub struct Join {
 
 /// The arguments of `restart`.
 #[derive(Args, Debug)]
-pub struct Restart {
+pub(crate) struct Restart {
     /// Consider only these units
     #[arg(value_name = "UNIT")]
     pub units: Vec<String>,
@@ -240,7 +240,7 @@ pub struct Restart {
 
 /// The arguments of `deploy`.
 #[derive(Args, Debug)]
-pub struct Deploy {
+pub(crate) struct Deploy {
     /// The folder of `init`
     pub folder: PathBuf,
     /// Install the .deb or .rpm files of this folder on each host that lacks them

@@ -7,7 +7,7 @@ use codis_core::units::TimeSpan;
 
 /// One slot or a range. The dashboard checks the bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Slots {
+pub(crate) enum Slots {
     /// `7`.
     One(u32),
     /// `0-511`.
@@ -16,7 +16,7 @@ pub enum Slots {
 
 impl Slots {
     /// Returns the first and the last slot.
-    pub const fn bounds(self) -> (u32, u32) {
+    pub(crate) const fn bounds(self) -> (u32, u32) {
         match self {
             Self::One(slot) => (slot, slot),
             Self::Range(first, last) => (first, last),
@@ -41,11 +41,11 @@ impl FromStr for Slots {
 
 /// One database or a range, as it was typed. The dashboard checks the bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Databases(String);
+pub(crate) struct Databases(String);
 
 impl Databases {
     /// Returns the text.
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -63,7 +63,7 @@ impl FromStr for Databases {
 
 /// How a registered proxy is named.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ProxyName {
+pub(crate) enum ProxyName {
     /// By its admin address.
     Addr(String),
     /// By its token.
@@ -85,7 +85,7 @@ impl FromStr for ProxyName {
 }
 
 /// Parses a duration such as `90s` or `1h30m` into seconds.
-pub fn seconds(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn seconds(text: &str) -> Result<u64, &'static str> {
     let part = |part: &str| {
         let span = part.parse::<TimeSpan>().ok();
         span.filter(|_| part.ends_with(['h', 'm', 's']))

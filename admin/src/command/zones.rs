@@ -11,7 +11,7 @@ pub(super) const HELP: &str = "Examples:
 
 /// The sub-commands of `zone`.
 #[derive(Debug, Subcommand)]
-pub enum ZoneCommand {
+pub(crate) enum ZoneCommand {
     /// List the zones, their roles, and how far behind each standby is
     List,
     /// Make a zone a standby: writes do not wait for it, and no failover chooses it

@@ -9,7 +9,7 @@ use crate::output::Answer;
 
 /// Calls `slots/action/{form}`, which queues slots for the group `to`. With `wait` it returns when
 /// they have moved.
-pub async fn queue(
+pub(crate) async fn queue(
     dashboard: &Dashboard,
     (form, values): (&str, &[u32]),
     to: u32,
@@ -31,7 +31,7 @@ pub async fn queue(
 }
 
 /// Calls `slots/action/{form}`.
-pub async fn put(
+pub(crate) async fn put(
     dashboard: &Dashboard,
     form: &str,
     values: &[impl ToString],

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use codis_runtime::http::without_scheme;
 
 /// The addresses of a comma separated list, each once, in order.
-pub fn parse(list: &str) -> anyhow::Result<Vec<String>> {
+pub(crate) fn parse(list: &str) -> anyhow::Result<Vec<String>> {
     let mut addrs: Vec<String> = Vec::new();
     for addr in list.split(',').map(without_scheme) {
         ensure!(

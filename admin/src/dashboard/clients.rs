@@ -15,7 +15,7 @@ use crate::output::{self, Answer, bytes, elapsed, printable, table};
 
 const MONITOR_POLL: Duration = Duration::from_millis(50);
 
-pub async fn run(dashboard: &Dashboard, command: &ClientCommand) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, command: &ClientCommand) -> anyhow::Result<Answer> {
     match command {
         ClientCommand::Kill(clients) => kill(dashboard, clients).await,
         ClientCommand::List {
@@ -85,7 +85,7 @@ async fn kill(dashboard: &Dashboard, clients: &Clients) -> anyhow::Result<Answer
 }
 
 /// Prints requests as they arrive. With JSON, each line is one object.
-pub async fn monitor(
+pub(crate) async fn monitor(
     dashboard: &Dashboard,
     command: &Monitor,
     as_json: bool,

@@ -10,7 +10,7 @@ use crate::command::{Databases, DbCommand};
 use crate::output::{Answer, table};
 
 /// Runs a command for databases.
-pub async fn run(dashboard: &Dashboard, command: &DbCommand) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, command: &DbCommand) -> anyhow::Result<Answer> {
     match command {
         DbCommand::Check(check) => super::sharding::run(dashboard, check).await,
         DbCommand::List => {

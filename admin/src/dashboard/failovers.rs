@@ -8,7 +8,7 @@ use super::Dashboard;
 use crate::output::{Answer, aligned, local_time, table};
 
 /// Lists the failovers, or shows the last one of a group.
-pub async fn run(
+pub(crate) async fn run(
     dashboard: &Dashboard,
     gid: Option<u32>,
     has_header: bool,
@@ -36,7 +36,7 @@ pub async fn run(
 }
 
 /// Returns the failovers as a table.
-pub fn with_header(failovers: &[Failover]) -> String {
+pub(crate) fn with_header(failovers: &[Failover]) -> String {
     table(
         "FAILOVER GROUP MASTER RESULT",
         failovers.iter().map(row).collect(),

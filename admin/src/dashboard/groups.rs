@@ -10,7 +10,7 @@ use crate::command::GroupCommand;
 use crate::output::Answer;
 
 /// Runs a command for groups.
-pub async fn run(
+pub(crate) async fn run(
     dashboard: &Dashboard,
     command: &GroupCommand,
     as_json: bool,

@@ -31,7 +31,7 @@ struct Host<'a> {
     if_lost: Option<&'a [String]>,
 }
 
-pub async fn run(dashboard: &Dashboard, command: &HostCommand) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, command: &HostCommand) -> anyhow::Result<Answer> {
     match command {
         HostCommand::List => {}
         HostCommand::Resume { host } => {
@@ -101,7 +101,7 @@ fn list(status: &Status) -> anyhow::Result<Answer> {
 }
 
 /// Returns what the loss of each zone and host would break.
-pub fn loss_table(status: &Status) -> String {
+pub(crate) fn loss_table(status: &Status) -> String {
     let mut rows = Vec::new();
     for hosts in status.hosts.chunk_by(|a, b| a.zone == b.zone) {
         let zone = status.zones.iter().find(|it| it.zone == hosts[0].zone);
@@ -121,11 +121,11 @@ fn harms(all: &[String]) -> String {
     }
 }
 
-pub fn or_dash(text: &str) -> String {
+pub(crate) fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
 }
 
-pub async fn balance(dashboard: &Dashboard, is_dry_run: bool) -> anyhow::Result<Answer> {
+pub(crate) async fn balance(dashboard: &Dashboard, is_dry_run: bool) -> anyhow::Result<Answer> {
     let path = dashboard.path("group/balance", &[]);
     let moves = match is_dry_run {
         true => with_advice(dashboard.get_path(&path).await),

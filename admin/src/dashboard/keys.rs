@@ -28,7 +28,7 @@ make sure that the servers free memory in the background:
   codis-admin server set lazyfree-lazy-user-flush yes
 ";
 
-pub async fn run(dashboard: &Dashboard, command: &KeysCommand) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, command: &KeysCommand) -> anyhow::Result<Answer> {
     match command {
         &KeysCommand::Hot { last, group, limit } => {
             let query = HotQuery {
@@ -50,14 +50,14 @@ pub async fn run(dashboard: &Dashboard, command: &KeysCommand) -> anyhow::Result
 }
 
 /// Returns an argument in the form of the API. It may have bytes as they are, or as `\xHH`.
-pub fn escaped(argument: &std::ffi::OsStr) -> String {
+pub(crate) fn escaped(argument: &std::ffi::OsStr) -> String {
     let parts = argument.as_bytes().utf8_chunks();
     let parts = parts.map(|it| [&unescape(it.valid()), it.invalid()].concat());
     escape(&Vec::from_iter(parts).concat())
 }
 
 /// Returns the lines for stderr about proxies that are not included.
-pub fn missing_notes(missing: &BTreeMap<String, String>) -> String {
+pub(crate) fn missing_notes(missing: &BTreeMap<String, String>) -> String {
     let note = |(proxy, why)| printable(&format!("codis-admin: proxy {proxy} is missing: {why}"));
     missing.iter().map(|it| note(it) + "\n").collect()
 }
@@ -88,7 +88,7 @@ async fn hot(dashboard: &Dashboard, query: HotQuery) -> anyhow::Result<Answer> {
 
 /// Adds the hottest key to each finding about an overloaded group. The status itself has no keys,
 /// because viewers may read it.
-pub async fn name_hottest(dashboard: &Dashboard, findings: &mut [Finding]) {
+pub(crate) async fn name_hottest(dashboard: &Dashboard, findings: &mut [Finding]) {
     let is_overload = |it: &&mut Finding| it.code == Code::GroupOverloaded.as_str();
     for finding in findings.iter_mut().filter(is_overload) {
         let query = HotQuery {

@@ -65,7 +65,7 @@ struct ServerLine {
 }
 
 /// `--proxy-status`.
-pub async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
+pub(crate) async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     let stats = dashboard.stats().await?;
     let all = stats.problems.iter();
     let shown = all.filter(|it| it.kind == Problem::WRITES_FAIL || !it.proxy.is_empty());
@@ -83,7 +83,7 @@ pub async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
 }
 
 /// `--group-status`.
-pub async fn groups(dashboard: &Dashboard) -> anyhow::Result<Answer> {
+pub(crate) async fn groups(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     let mut stats = dashboard.stats().await?;
     drop_unconfirmed(&mut stats);
     let all = stats.problems.iter();

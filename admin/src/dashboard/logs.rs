@@ -89,7 +89,7 @@ fn actions(entries: Vec<Entry>) -> Vec<Entry> {
 }
 
 /// `audit`.
-pub async fn audit(dashboard: &Dashboard, filter: &AuditFilter) -> anyhow::Result<Answer> {
+pub(crate) async fn audit(dashboard: &Dashboard, filter: &AuditFilter) -> anyhow::Result<Answer> {
     let of = if filter.steps { "steps" } else { "acts" };
     let path = format!("{}?of={of}", dashboard.path("audit", &[ENTRIES_MAX]));
     let mut entries: Vec<Entry> = read(dashboard, &path)
@@ -112,7 +112,7 @@ pub async fn audit(dashboard: &Dashboard, filter: &AuditFilter) -> anyhow::Resul
 }
 
 /// `slowlog`.
-pub async fn slow(dashboard: &Dashboard, limit: usize) -> anyhow::Result<Answer> {
+pub(crate) async fn slow(dashboard: &Dashboard, limit: usize) -> anyhow::Result<Answer> {
     let path = dashboard.path("slowlog", &[]);
     let mut log: SlowLog = read(dashboard, &path)
         .await

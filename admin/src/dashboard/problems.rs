@@ -15,7 +15,7 @@ const HEADINGS: [(&str, &str); 4] = [
 const GROUPS_NAMED_MAX: usize = 8;
 
 /// Returns a line for each text and proxy, with the groups that it applies to.
-pub fn notes<'a>(problems: impl Iterator<Item = &'a Problem> + Clone) -> String {
+pub(crate) fn notes<'a>(problems: impl Iterator<Item = &'a Problem> + Clone) -> String {
     let mut notes = String::new();
     for (kind, heading) in HEADINGS {
         let mut lines: BTreeMap<(&str, &str), Vec<u32>> = BTreeMap::new();
@@ -38,7 +38,7 @@ pub fn notes<'a>(problems: impl Iterator<Item = &'a Problem> + Clone) -> String 
 }
 
 /// Returns a line for each proxy that has an error, given the address and the error of all.
-pub fn slots_errors<'a>(proxies: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+pub(crate) fn slots_errors<'a>(proxies: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let failing = proxies.filter(|(_, error)| !error.is_empty());
     let lines: String = failing
         .map(|(addr, error)| format!("  proxy {addr}: {error}\n"))
@@ -50,7 +50,7 @@ pub fn slots_errors<'a>(proxies: impl Iterator<Item = (&'a str, &'a str)>) -> St
 }
 
 /// Returns the names of the first groups, and the number of the others.
-pub fn group_names(groups: &[u32]) -> Vec<String> {
+pub(crate) fn group_names(groups: &[u32]) -> Vec<String> {
     let named = groups.iter().take(GROUPS_NAMED_MAX);
     let mut names: Vec<String> = named.map(|group| format!("group-{group}")).collect();
     let more = groups.len().saturating_sub(GROUPS_NAMED_MAX);
@@ -59,7 +59,7 @@ pub fn group_names(groups: &[u32]) -> Vec<String> {
 }
 
 /// Changes the mark of a line that is otherwise fine to `!` if writes fail.
-pub fn mark(mark: &mut char, problems: &[Problem]) {
+pub(crate) fn mark(mark: &mut char, problems: &[Problem]) {
     if *mark == ' ' && problems.iter().any(|it| it.kind == Problem::WRITES_FAIL) {
         *mark = '!';
     }

@@ -10,7 +10,7 @@ use crate::output::{Answer, print};
 use crate::progress::Bar;
 
 /// Runs a command for proxies.
-pub async fn run(
+pub(crate) async fn run(
     dashboard: &Dashboard,
     command: &ProxyCommand,
     as_json: bool,

@@ -13,7 +13,7 @@ use crate::output::{Answer, bytes, note, table};
 
 /// How far a rebalance goes, and how its plan is printed.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     pub move_pinned: bool,
     pub confirm: bool,
     pub wait: bool,
@@ -23,7 +23,7 @@ pub struct Options {
 }
 
 /// Shows the plan, and with `--confirm` starts it.
-pub async fn run(
+pub(crate) async fn run(
     dashboard: &Dashboard,
     by: Option<&str>,
     options: Options,

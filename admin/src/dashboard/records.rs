@@ -14,7 +14,7 @@ use crate::output::{Answer, printable};
 /// The dashboard may have to read all keys.
 const RECOVER_MAX: Duration = Duration::from_secs(6 * 3600);
 
-pub async fn run(dashboard: &Dashboard, command: &RecordsCommand) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, command: &RecordsCommand) -> anyhow::Result<Answer> {
     match command {
         RecordsCommand::Recover {
             from,

@@ -5,7 +5,10 @@ use crate::command::SentinelCommand;
 use crate::output::Answer;
 
 /// Runs a command for sentinels.
-pub async fn run(dashboard: &Dashboard, command: &SentinelCommand) -> anyhow::Result<Answer> {
+pub(crate) async fn run(
+    dashboard: &Dashboard,
+    command: &SentinelCommand,
+) -> anyhow::Result<Answer> {
     match command {
         SentinelCommand::List => views::sentinels(dashboard).await,
         SentinelCommand::Add { addr } => dashboard.put("sentinels/add", &[addr]).await,

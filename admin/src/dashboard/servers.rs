@@ -8,7 +8,7 @@ use super::{Dashboard, groups};
 use crate::command::ServerCommand;
 use crate::output::{Answer, table};
 
-pub async fn run(
+pub(crate) async fn run(
     dashboard: anyhow::Result<Dashboard>,
     command: &ServerCommand,
 ) -> anyhow::Result<Answer> {

@@ -25,7 +25,7 @@ long enough to see your rarest jobs.
 ";
 
 /// Prints the check. The exit code is a failure unless it is clean.
-pub async fn run(dashboard: &Dashboard, command: &DbCheck) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, command: &DbCheck) -> anyhow::Result<Answer> {
     let check: ShardingCheck = match command.reset {
         true => {
             let path = dashboard.path("db/recheck", &[]);
@@ -38,14 +38,14 @@ pub async fn run(dashboard: &Dashboard, command: &DbCheck) -> anyhow::Result<Ans
 }
 
 /// Calls [`show_risks`] if one group has all slots. A failure is left to the command that follows.
-pub async fn warn(dashboard: &Dashboard) {
+pub(crate) async fn warn(dashboard: &Dashboard) {
     if dashboard.stats().await.is_ok_and(|it| may_spread(&it)) {
         show_risks(dashboard).await;
     }
 }
 
 /// Prints the check as a warning, if it has something to show.
-pub async fn show_risks(dashboard: &Dashboard) {
+pub(crate) async fn show_risks(dashboard: &Dashboard) {
     let warning = match dashboard.try_query::<ShardingCheck>("db/check", &()).await {
         Ok(check) if check.requests.is_empty() && check.missing.is_empty() => return,
         Err(ClientError::Status { code: 404, .. }) => return,
@@ -59,7 +59,7 @@ pub async fn show_risks(dashboard: &Dashboard) {
 }
 
 /// Prints the check, and fails unless it is clean or `force` is set.
-pub async fn require_clean(
+pub(crate) async fn require_clean(
     dashboard: anyhow::Result<&Dashboard>,
     force: bool,
 ) -> anyhow::Result<()> {

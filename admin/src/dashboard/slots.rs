@@ -19,7 +19,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const SLOT_MAX: u32 = 1023;
 
 /// Runs a command for slots.
-pub async fn run(
+pub(crate) async fn run(
     dashboard: &Dashboard,
     command: &SlotsCommand,
     as_json: bool,
@@ -119,7 +119,11 @@ async fn assign(
 
 /// Sends the mapping in one call, which the dashboard applies as a whole. On a terminal, polls the
 /// owners of the slots meanwhile to show the progress.
-pub async fn send(dashboard: &Dashboard, path: &str, slots: &[SlotMapping]) -> anyhow::Result<()> {
+pub(crate) async fn send(
+    dashboard: &Dashboard,
+    path: &str,
+    slots: &[SlotMapping],
+) -> anyhow::Result<()> {
     let body = serde_json::to_value(slots)?;
     let bar = Bar::new("slots assigned", slots.len());
     let watch = async {
@@ -141,7 +145,7 @@ pub async fn send(dashboard: &Dashboard, path: &str, slots: &[SlotMapping]) -> a
 }
 
 /// `--slots-status`: all slots as the proxies should have them.
-pub async fn status(dashboard: &Dashboard) -> anyhow::Result<Answer> {
+pub(crate) async fn status(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     let slots: Vec<Slot> = dashboard.get_json("slots").await?;
     Answer::json(&slots)
 }

@@ -6,7 +6,7 @@ use super::Dashboard;
 use crate::command::SpareCommand;
 use crate::output::{Answer, table};
 
-pub async fn run(dashboard: &Dashboard, command: &SpareCommand) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, command: &SpareCommand) -> anyhow::Result<Answer> {
     match command {
         SpareCommand::List => {
             let spares = dashboard.leaders_status("spares").await?.spares;
@@ -20,7 +20,7 @@ pub async fn run(dashboard: &Dashboard, command: &SpareCommand) -> anyhow::Resul
     }
 }
 
-pub fn spare_table(spares: &[SpareStatus]) -> String {
+pub(crate) fn spare_table(spares: &[SpareStatus]) -> String {
     let row = |it: &SpareStatus| {
         let group = (it.group != 0).then(|| it.group.to_string());
         vec![

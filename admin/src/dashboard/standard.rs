@@ -33,7 +33,7 @@ struct Settings {
 
 /// Computes the missing protections for a dashboard that does not. It asks the proxies that are up,
 /// and omits those that do not answer.
-pub async fn compute(client: &VerboseClient, status: &Status) -> Vec<MissingProtection> {
+pub(crate) async fn compute(client: &VerboseClient, status: &Status) -> Vec<MissingProtection> {
     let client = client.within(ANSWER_MAX);
     let up = status.proxies.iter().filter(|it| it.health.state == "up");
     let answers = join_all(up.map(|it| client.get::<Proxy>(&it.admin_addr, "/proxy"))).await;
@@ -49,7 +49,7 @@ pub async fn compute(client: &VerboseClient, status: &Status) -> Vec<MissingProt
 }
 
 /// Returns the line, or `None` if nothing is missing.
-pub fn line(missing: &[MissingProtection]) -> Option<String> {
+pub(crate) fn line(missing: &[MissingProtection]) -> Option<String> {
     let part = |it: &MissingProtection| format!("{} ({})", it.summary, it.effect);
     let parts: Vec<String> = missing.iter().map(part).collect();
     let causes = Vec::from_iter(missing.iter().flat_map(|it| it.waits_for.iter().cloned()));
@@ -61,7 +61,7 @@ pub fn line(missing: &[MissingProtection]) -> Option<String> {
 }
 
 /// Returns the line that names what the default write mode waits for; empty if nothing.
-pub fn waits_for(causes: &[String]) -> String {
+pub(crate) fn waits_for(causes: &[String]) -> String {
     let shown = printable(&causes[..causes.len().min(CAUSES_SHOWN)].join("; "));
     match causes.len().saturating_sub(CAUSES_SHOWN) {
         _ if causes.is_empty() => String::new(),

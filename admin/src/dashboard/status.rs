@@ -106,7 +106,10 @@ async fn settled(dashboard: &Dashboard) -> anyhow::Result<Status> {
 }
 
 /// Reports the status. A dashboard that does not answer is a finding too.
-pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::Result<Answer> {
+pub(crate) async fn run(
+    dashboard: anyhow::Result<Dashboard>,
+    waits: bool,
+) -> anyhow::Result<Answer> {
     let read = async {
         let dashboard = dashboard?;
         let mut status = match waits {

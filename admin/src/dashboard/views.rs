@@ -9,25 +9,25 @@ use super::Dashboard;
 use crate::output::{Answer, bytes, elapsed, table};
 
 /// `group list`.
-pub async fn groups(dashboard: &Dashboard) -> anyhow::Result<Answer> {
+pub(crate) async fn groups(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     let status = dashboard.status().await?;
     Answer::lines(group_table(&status), &status.groups)
 }
 
 /// `proxy list`.
-pub async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
+pub(crate) async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     let status = dashboard.status().await?;
     Answer::lines(proxy_table(&status), &status.proxies)
 }
 
 /// `sentinel list`.
-pub async fn sentinels(dashboard: &Dashboard) -> anyhow::Result<Answer> {
+pub(crate) async fn sentinels(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     let status = dashboard.status().await?;
     Answer::lines(sentinel_table(&status), &status.sentinels)
 }
 
 /// `slots list`.
-pub async fn slots(dashboard: &Dashboard) -> anyhow::Result<Answer> {
+pub(crate) async fn slots(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     let status = dashboard.status().await?;
     Answer::lines(slot_table(&status), &status.slots)
 }
@@ -39,7 +39,7 @@ fn state(health: &Health, now: i64) -> String {
     }
 }
 
-pub fn group_table(status: &Status) -> String {
+pub(crate) fn group_table(status: &Status) -> String {
     let mut rows = Vec::new();
     for group in &status.groups {
         if group.servers.is_empty() {
@@ -81,7 +81,7 @@ fn server_row(
     ]
 }
 
-pub fn proxy_table(status: &Status) -> String {
+pub(crate) fn proxy_table(status: &Status) -> String {
     let rows = status.proxies.iter().map(|proxy| {
         let names = [&proxy.id.to_string(), &proxy.addr, &proxy.admin_addr];
         let figures = [proxy.requests, proxy.clients, proxy.held, proxy.errors];
@@ -95,7 +95,7 @@ pub fn proxy_table(status: &Status) -> String {
     table(header, rows.collect())
 }
 
-pub fn sentinel_table(status: &Status) -> String {
+pub(crate) fn sentinel_table(status: &Status) -> String {
     let rows = status.sentinels.iter().map(|sentinel| {
         let state = state(&sentinel.health, status.time);
         vec![sentinel.addr.clone(), state, sentinel.groups.to_string()]

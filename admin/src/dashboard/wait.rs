@@ -26,7 +26,10 @@ struct Seen {
 }
 
 /// Waits until each slot belongs to its group and its migration is over.
-pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> anyhow::Result<()> {
+pub(crate) async fn until_moved(
+    dashboard: &Dashboard,
+    wanted: &BTreeMap<u16, u32>,
+) -> anyhow::Result<()> {
     let bar = Bar::new("slots migrated", wanted.len());
     let (mut answered, mut paused) = (Instant::now(), false);
     let (mut reasons, mut moved) = (BTreeSet::new(), 0);

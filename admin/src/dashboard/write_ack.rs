@@ -18,7 +18,7 @@ const FIRST_POLL_MAX: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(100);
 
 /// Stores the mode, and waits until it is in force.
-pub async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
     until(dashboard, FIRST_POLL_MAX, are_all_polled).await?;
     dashboard.put("write-ack", &[mode]).await?;
     let is_settled = |stats: &Stats| pending(stats).is_empty() && !stats.write_ack.is_starting;

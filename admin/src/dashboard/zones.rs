@@ -12,7 +12,7 @@ use crate::changes::failed_to;
 use crate::command::ZoneCommand;
 use crate::output::{Answer, note, printable, table, zoned_time};
 
-pub async fn run(dashboard: &Dashboard, command: &ZoneCommand) -> anyhow::Result<Answer> {
+pub(crate) async fn run(dashboard: &Dashboard, command: &ZoneCommand) -> anyhow::Result<Answer> {
     match command {
         ZoneCommand::List => list(dashboard).await,
         ZoneCommand::Standby { zone, unset, force } => {
@@ -78,7 +78,7 @@ async fn list(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     Answer::lines(zone_table(&status.zone_roles), &status.zone_roles)
 }
 
-pub fn zone_table(zones: &[ZoneRole]) -> String {
+pub(crate) fn zone_table(zones: &[ZoneRole]) -> String {
     let row = |row: &ZoneRole| {
         let unknown = Vec::from_iter(row.unknown_groups.iter().map(u32::to_string)).join(", ");
         let behind = match row.behind_seconds {

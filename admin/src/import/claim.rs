@@ -20,17 +20,17 @@ const PING_EVERY: Duration = Duration::from_millis(500);
 /// Another import follows a source.
 #[derive(Debug, thiserror::Error)]
 #[error("another import of {server} is running, from {client}: finish or stop that one first")]
-pub struct Taken {
+pub(crate) struct Taken {
     server: String,
     client: String,
 }
 
 /// The claim of one import to its sources. It ends when this value is dropped.
-pub struct Claim(JoinSet<()>);
+pub(crate) struct Claim(JoinSet<()>);
 
 impl Claim {
     /// Claims the sources for the import named `own`. Fails with [`Taken`] if another has one.
-    pub async fn take(
+    pub(super) async fn take(
         own: &str,
         sources: &[Source],
         (masters, login): (&Masters, &Login),
@@ -58,7 +58,7 @@ impl Claim {
     }
 
     /// Fails if a connection was lost: another import may have run meanwhile.
-    pub fn check(&mut self) -> anyhow::Result<()> {
+    pub(super) fn check(&mut self) -> anyhow::Result<()> {
         let is_held = self.0.try_join_next().is_none();
         ensure!(is_held, "a connection to this cluster was lost");
         Ok(())

@@ -15,7 +15,7 @@ use crate::progress::Bar;
 const COMPARE_EVERY: u64 = 100;
 
 /// Fails if a key differs, or is missing without an eviction since `before`.
-pub async fn report(
+pub(crate) async fn report(
     sources: &[Source],
     product: &Login,
     masters: &Masters,

@@ -11,7 +11,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// Asks a question, and waits for Enter or `yes`. Lines typed before the question do not count.
 /// Cancel-safe.
-pub async fn ask(question: &str) -> anyhow::Result<()> {
+pub(crate) async fn ask(question: &str) -> anyhow::Result<()> {
     while read()?.is_some() {}
     note(&format!("codis-admin: {question}\n"));
     let mut typed = Vec::new();

@@ -5,11 +5,11 @@ use codis_runtime::peer::Login;
 use super::{Masters, sources};
 
 /// The evictions at the masters that explain no missing copy.
-pub struct Evictions(u64);
+pub(crate) struct Evictions(u64);
 
 impl Evictions {
     /// Counts those before a copy. Without `migration_allow_eviction`, none ever counts.
-    pub async fn count(masters: &Masters, login: &Login) -> anyhow::Result<Self> {
+    pub(crate) async fn count(masters: &Masters, login: &Login) -> anyhow::Result<Self> {
         let mut sum = 0;
         for addr in masters.addrs().into_iter().filter(|_| masters.may_evict) {
             let count = sources::info(addr, login).await?.remove("evicted_keys");
@@ -18,18 +18,18 @@ impl Evictions {
         Ok(Self(sum))
     }
 
-    pub const fn has_any(&self) -> bool {
+    pub(crate) const fn has_any(&self) -> bool {
         self.0 > 0
     }
 
     /// Returns the number of keys that the masters have evicted since then.
-    pub async fn added(&self, masters: &Masters, login: &Login) -> anyhow::Result<u64> {
+    pub(crate) async fn added(&self, masters: &Masters, login: &Login) -> anyhow::Result<u64> {
         Ok(Self::count(masters, login).await?.0.saturating_sub(self.0))
     }
 }
 
 /// Describes `all` evictions during a copy, of which `copies` concerned its own keys.
-pub fn describe(all: u64, copies: u64) -> Option<String> {
+pub(crate) fn describe(all: u64, copies: u64) -> Option<String> {
     (all > 0)
         .then(|| format!("The cache has evicted {all} keys meanwhile, {copies} of them copies."))
 }

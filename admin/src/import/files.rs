@@ -22,7 +22,7 @@ use codis_runtime::tls::{self, Dialer};
 use tempfile::TempDir;
 
 use super::sources;
-pub use input::Format;
+pub(crate) use input::Format;
 
 /// How long loading a file may take.
 const LOAD_MAX: Duration = Duration::from_secs(3600);
@@ -35,7 +35,7 @@ const QUOTED_LINES: usize = 6;
 /// The variable that names a file of more settings, such as `loadmodule`.
 const CONF: &str = "CODIS_TEMPORARY_SERVER_CONF";
 /// What helps if the server refuses intact data.
-pub const ADVICE: &str = "If the data is of a newer version, put that redis-server or \
+pub(crate) const ADVICE: &str = "If the data is of a newer version, put that redis-server or \
     valkey-server first in PATH; if it needs modules, set CODIS_TEMPORARY_SERVER_CONF to a file \
     with their `loadmodule` lines";
 /// The server is copied by a snapshot, and may be filled as a replica. Neither uses its disk.
@@ -60,11 +60,11 @@ const GUARD: &str = r#"read -r _; kill -KILL "$1"; command -p rm -rf -- "$2""#;
     "{0}. {ADVICE}; if it is damaged or truncated, check a copy with redis-check-rdb or \
      redis-check-aof"
 )]
-pub struct Refused(String);
+pub(crate) struct Refused(String);
 
 /// The server of a file. It is killed when this value is dropped.
 #[derive(Debug)]
-pub struct Loaded {
+pub(crate) struct Loaded {
     pub addr: String,
     pub login: Login,
     process: Child,
@@ -83,7 +83,7 @@ impl Drop for Loaded {
 }
 
 impl Loaded {
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         let log = std::fs::read(self.folder.path().join("log")).unwrap_or_default();
         String::from_utf8_lossy(&log).into_owned()
     }
@@ -99,7 +99,7 @@ impl Loaded {
 }
 
 /// Loads a snapshot or an append-only file, and returns when the server has all of it.
-pub async fn load(path: &Path) -> anyhow::Result<Loaded> {
+pub(crate) async fn load(path: &Path) -> anyhow::Result<Loaded> {
     let name = path.display();
     let folder = private_folder(&std::env::temp_dir(), ".tmp")?;
     let format = input::stage(path, folder.path()).with_context(|| format!("read {name}"))?;
@@ -107,7 +107,7 @@ pub async fn load(path: &Path) -> anyhow::Result<Loaded> {
 }
 
 /// Creates a temporary folder that other users cannot read.
-pub fn private_folder(parent: &Path, prefix: &str) -> anyhow::Result<TempDir> {
+pub(crate) fn private_folder(parent: &Path, prefix: &str) -> anyhow::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
     let folder = builder
         .prefix(prefix)
@@ -122,7 +122,7 @@ pub fn private_folder(parent: &Path, prefix: &str) -> anyhow::Result<TempDir> {
 }
 
 /// Starts a server in a folder. `fill` may send it more data, and returns false if it refuses that.
-pub async fn serve_with(
+pub(crate) async fn serve_with(
     folder: TempDir,
     format: Format,
     name: &str,

@@ -12,7 +12,7 @@ use codis_transfer::{Slots, Survey};
 
 /// The master of each slot, and the pins that decide the slot of a key.
 #[derive(Clone, Debug)]
-pub struct Masters {
+pub(crate) struct Masters {
     pub by_slot: BTreeMap<SlotId, String>,
     pub pins: Pins,
     /// The dashboard has `migration_allow_eviction`.
@@ -22,12 +22,12 @@ pub struct Masters {
 /// The keys that were copied so far may be at other groups than proxies expect, so no retry helps.
 #[derive(Debug, thiserror::Error)]
 #[error("a database of this cluster was pinned or unpinned during the import")]
-pub struct PinsChanged;
+pub(crate) struct PinsChanged;
 
 impl Masters {
     /// Reads them from the statistics. Fails if a slot has no master, or migrates. Later
     /// connections check the ids of the servers.
-    pub fn of(stats: &Stats) -> anyhow::Result<Self> {
+    pub(crate) fn of(stats: &Stats) -> anyhow::Result<Self> {
         codis_runtime::identity::expect(stats.group.ids.clone());
         let first = |id: u32| {
             let group = stats.group.models.iter().find(|group| group.id == id)?;
@@ -61,13 +61,13 @@ impl Masters {
     }
 
     /// Returns the masters in newer statistics. Fails with [`PinsChanged`] if the pins differ.
-    pub fn refreshed(&self, stats: &Stats) -> anyhow::Result<Self> {
+    pub(crate) fn refreshed(&self, stats: &Stats) -> anyhow::Result<Self> {
         ensure!(stats.pins == self.pins, PinsChanged);
         Self::of(stats)
     }
 
     /// Fails if newer statistics have other masters or pins.
-    pub fn check_unchanged(&self, stats: &Stats) -> anyhow::Result<()> {
+    pub(crate) fn check_unchanged(&self, stats: &Stats) -> anyhow::Result<()> {
         let now = self.refreshed(stats)?.by_slot;
         ensure!(
             self.by_slot
@@ -79,7 +79,7 @@ impl Masters {
     }
 
     /// Surveys one of them as the target of a copy.
-    pub async fn survey(&self, addr: &str, login: &Login) -> anyhow::Result<Survey> {
+    pub(crate) async fn survey(&self, addr: &str, login: &Login) -> anyhow::Result<Survey> {
         let mut survey = Survey::of_target(addr, login).await?;
         if self.may_evict {
             survey.discount_evictable(login).await?;
@@ -88,18 +88,18 @@ impl Masters {
     }
 
     /// Returns the address of each master once.
-    pub fn addrs(&self) -> BTreeSet<&String> {
+    pub(crate) fn addrs(&self) -> BTreeSet<&String> {
         self.by_slot.values().collect()
     }
 
     /// Returns the slots of a master.
-    pub fn slots_of(&self, addr: &str) -> Slots {
+    pub(crate) fn slots_of(&self, addr: &str) -> Slots {
         let own = self.by_slot.iter().filter(|(_, it)| *it == addr);
         Slots::new(&self.pins, own.map(|(slot, _)| *slot))
     }
 
     /// Returns the master of a key.
-    pub fn of_key(&self, db: u16, key: &[u8]) -> Option<&String> {
+    pub(crate) fn of_key(&self, db: u16, key: &[u8]) -> Option<&String> {
         self.by_slot.get(&self.pins.slot_of(db, key))
     }
 }

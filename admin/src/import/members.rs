@@ -10,7 +10,7 @@ use codis_transfer::Witness;
 use crate::dashboard::write_ack;
 
 /// Fails if a member lacks a write of its master. Returns a warning for each empty set.
-pub async fn confirm(stats: &Stats, login: &Login) -> anyhow::Result<String> {
+pub(crate) async fn confirm(stats: &Stats, login: &Login) -> anyhow::Result<String> {
     let mut witness = Witness::new(login.clone());
     let owners: BTreeSet<u32> = stats.slots.iter().map(|slot| slot.group_id).collect();
     for group in stats

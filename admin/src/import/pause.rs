@@ -10,14 +10,14 @@ use anyhow::ensure;
 use super::sources::Source;
 
 /// How long writes stay paused after a successful import: the time to switch the clients.
-pub const SWITCH: Duration = Duration::from_secs(300);
+pub(crate) const SWITCH: Duration = Duration::from_secs(300);
 /// How long a pause lasts unless it is renewed.
 const LEASE: Duration = Duration::from_secs(20);
 const RENEW_EVERY: Duration = Duration::from_millis(500);
 
 /// A source may have taken a write that the product lacks.
 #[derive(Debug, thiserror::Error)]
-pub enum Leak {
+pub(crate) enum Leak {
     #[error(
         "{0} can't pause its clients, and took writes after the cut-over: stop the clients that \
          write, and import again"
@@ -31,7 +31,7 @@ pub enum Leak {
 }
 
 /// The pauses of all sources that have clients.
-pub struct Pause<'a>(Vec<Held<'a>>);
+pub(crate) struct Pause<'a>(Vec<Held<'a>>);
 
 struct Held<'a> {
     source: &'a Source,
@@ -43,7 +43,7 @@ struct Held<'a> {
 
 impl<'a> Pause<'a> {
     /// Pauses the sources. After an error the caller must resume them.
-    pub async fn begin(sources: &'a [Source]) -> anyhow::Result<Self> {
+    pub(super) async fn begin(sources: &'a [Source]) -> anyhow::Result<Self> {
         let mut held = Vec::new();
         for source in sources.iter().filter(|it| !it.is_file()) {
             let until = Instant::now() + LEASE;
@@ -62,13 +62,13 @@ impl<'a> Pause<'a> {
     }
 
     /// Returns the sources that refuse to pause.
-    pub fn refused(&self) -> impl Iterator<Item = &Source> {
+    pub(super) fn refused(&self) -> impl Iterator<Item = &Source> {
         let refused = self.0.iter().filter(|it| it.until.is_none());
         refused.map(|it| it.source)
     }
 
     /// Renews the pauses until a write may have got through. Cancel-safe.
-    pub async fn keep(&mut self) -> Leak {
+    pub(crate) async fn keep(&mut self) -> Leak {
         loop {
             tokio::time::sleep(RENEW_EVERY).await;
             for held in &mut self.0 {
@@ -81,12 +81,12 @@ impl<'a> Pause<'a> {
     }
 
     /// Fails if a write may have got through since the start.
-    pub async fn check(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn check(&mut self) -> anyhow::Result<()> {
         self.renew(LEASE).await
     }
 
     /// Checks for the last time, and starts the time to switch the clients.
-    pub async fn extend(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn extend(&mut self) -> anyhow::Result<()> {
         self.renew(SWITCH).await
     }
 

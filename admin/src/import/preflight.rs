@@ -14,7 +14,7 @@ use super::sources::{self, Source};
 
 /// What the preflight found.
 #[derive(Default)]
-pub struct Report {
+pub(crate) struct Report {
     /// One line for each server.
     pub text: String,
     /// The same for `--output=json`.
@@ -45,7 +45,7 @@ impl Report {
 
 /// Refuses servers of the product, under any address, and replicas: to pause a replica does not
 /// stop the writes at its master.
-pub async fn check_roles(
+pub(crate) async fn check_roles(
     sources: &[Source],
     product: &Login,
     masters: &Masters,
@@ -73,7 +73,7 @@ pub async fn check_roles(
 
 /// Surveys all servers, and marks the sources whose writes cannot be followed. If the operator
 /// `is_asked` before the cut-over, a source may keep its failover until then.
-pub async fn run(
+pub(crate) async fn run(
     sources: &mut [Source],
     product: &Login,
     masters: &Masters,
@@ -154,7 +154,7 @@ async fn survey_targets(
 }
 
 /// Describes the keys that several sources have, if there are any.
-pub async fn collisions(sources: &[Source]) -> anyhow::Result<Option<String>> {
+pub(crate) async fn collisions(sources: &[Source]) -> anyhow::Result<Option<String>> {
     let servers: Vec<_> = sources.iter().map(Source::server).collect();
     let found = duplicates(&servers).await?;
     let mut named = found.named.join("\n  ");

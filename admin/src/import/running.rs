@@ -18,7 +18,7 @@ use super::Masters;
 const LATE_MAX: Duration = Duration::from_secs(30);
 
 /// What is copied.
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// A server whose writes are followed.
     Server(Arc<Manifest>),
     /// A server that must take no writes.
@@ -30,7 +30,7 @@ pub enum Purpose {
 }
 
 /// A running copy. Dropping it ends the copy.
-pub struct Running {
+pub(crate) struct Running {
     slots: Vec<SlotId>,
     requests: mpsc::Sender<Request>,
     ended: JoinHandle<Result<(), Failure>>,
@@ -45,7 +45,7 @@ impl Drop for Running {
 
 impl Running {
     /// Copies the slots that have masters. Returns when the copy is in sync.
-    pub async fn copy(
+    pub(crate) async fn copy(
         route: Route,
         purpose: Purpose,
         (progress, name): (Arc<Progress>, Name),
@@ -131,7 +131,7 @@ impl Running {
     }
 
     /// Waits until the copy fails, and returns the reason.
-    pub async fn ended(&mut self) -> Failure {
+    pub(crate) async fn ended(&mut self) -> Failure {
         match (&mut self.ended).await {
             Ok(Err(why)) => why,
             Ok(Ok(())) | Err(_) => Failure::Lost("the copy ended".to_owned()),
@@ -139,7 +139,7 @@ impl Running {
     }
 
     /// Copies the last changes of a source whose writes are paused.
-    pub async fn complete(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn complete(&mut self) -> anyhow::Result<()> {
         let deadline = Instant::now() + LATE_MAX;
         loop {
             let slots = self.slots.clone();
@@ -154,7 +154,7 @@ impl Running {
 }
 
 /// Converts a failure. An obstacle keeps its type, so that the import is not retried.
-pub fn error(failure: Failure) -> anyhow::Error {
+pub(crate) fn error(failure: Failure) -> anyhow::Error {
     match failure {
         Failure::Stopped(obstacle) => obstacle.into(),
         Failure::Late(why) | Failure::Lost(why) => anyhow!(why),

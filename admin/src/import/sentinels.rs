@@ -24,11 +24,11 @@ type Record = BTreeMap<String, String>;
 
 /// The sentinels that have announced themselves at a source during this import.
 #[derive(Debug, Default)]
-pub struct Known(Mutex<BTreeSet<Watcher>>);
+pub(crate) struct Known(Mutex<BTreeSet<Watcher>>);
 
 /// Why the sentinels of a source prevent a cut-over.
 #[derive(Debug, thiserror::Error)]
-pub enum Danger {
+pub(crate) enum Danger {
     #[error(
         "the sentinels have replaced {server} by {master}, which has newer writes: import from \
          that master; this cluster keeps the keys that were copied"
@@ -45,12 +45,12 @@ pub enum Danger {
 }
 
 /// Returns the `[USER:]PASSWORD` of the sentinels; empty for none.
-pub fn auth() -> anyhow::Result<String> {
+pub(crate) fn auth() -> anyhow::Result<String> {
     Ok(PASSWORD.read(None)?.unwrap_or_default())
 }
 
 /// Returns the sentinels that watch a source, or have done so during this import.
-pub async fn find(source: &Source) -> Result<Vec<Watcher>, codis_transfer::Error> {
+pub(crate) async fn find(source: &Source) -> Result<Vec<Watcher>, codis_transfer::Error> {
     if source.is_file() {
         return Ok(Vec::new());
     }
@@ -69,7 +69,7 @@ impl Known {
 }
 
 /// Fails unless each of `watchers` shows that it cannot start a failover of the source.
-pub async fn check(source: &Source, watchers: &[Watcher]) -> Result<(), Danger> {
+pub(crate) async fn check(source: &Source, watchers: &[Watcher]) -> Result<(), Danger> {
     let addrs = watchers.iter().filter_map(|it| it.announced.as_ref());
     let count = BTreeSet::from_iter(addrs.map(|(addr, _)| addr)).len();
     for (name, record) in records(source, watchers).await? {
@@ -79,7 +79,7 @@ pub async fn check(source: &Source, watchers: &[Watcher]) -> Result<(), Danger> 
 }
 
 /// Fails unless each known sentinel confirms the source as its master. It works during a pause.
-pub async fn check_master(source: &Source) -> Result<(), Danger> {
+pub(crate) async fn check_master(source: &Source) -> Result<(), Danger> {
     let known = source.sentinels.add(Vec::new());
     for (name, record) in records(source, &known).await? {
         confirm(&record, source.run_id()).map_err(|why| Danger::Armed(name, why))?;

@@ -20,13 +20,13 @@ use super::transfers::Transfers;
 use crate::output::note;
 use url::{Location, locate};
 
-pub const ANSWER_MAX: Duration = Duration::from_secs(5);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// The field of `INFO` that counts writes.
 const CHANGES: &str = "rdb_changes_since_last_save";
 
 /// A server whose data is imported.
 #[derive(Debug)]
-pub struct Source {
+pub(crate) struct Source {
     pub addr: String,
     /// The address, or the path of a file.
     pub name: String,
@@ -46,7 +46,7 @@ pub struct Source {
 
 /// Counters of a server that show whether it took writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Writes {
+pub(crate) struct Writes {
     /// Changes since the last snapshot.
     pub changes: u64,
     /// The time of that snapshot.
@@ -60,7 +60,7 @@ pub struct Writes {
     "{0} has restarted, or has another role or other slots of its cluster: check its data and \
      import again; this cluster keeps the keys that were copied"
 )]
-pub struct Changed(String);
+pub(crate) struct Changed(String);
 
 impl Source {
     async fn new(addr: String, login: Login) -> anyhow::Result<Self> {
@@ -81,18 +81,18 @@ impl Source {
         Self::of_loaded(path, files::load(Path::new(path)).await?).await
     }
 
-    pub async fn of_loaded(name: &str, loaded: Loaded) -> anyhow::Result<Self> {
+    pub(crate) async fn of_loaded(name: &str, loaded: Loaded) -> anyhow::Result<Self> {
         let mut source = Self::new(loaded.addr.clone(), loaded.login.clone()).await?;
         (source.name, source.loaded) = (name.to_owned(), Some(loaded));
         Ok(source)
     }
 
-    pub fn server(&self) -> (&str, &Login) {
+    pub(crate) fn server(&self) -> (&str, &Login) {
         (&self.addr, &self.login)
     }
 
     /// Returns the route of a copy to servers with this login.
-    pub fn route(&self, target_login: &Login) -> Route {
+    pub(crate) fn route(&self, target_login: &Login) -> Route {
         Route {
             master: self.addr.clone(),
             replica: None,
@@ -102,32 +102,32 @@ impl Source {
     }
 
     /// Returns the run id of the server, or its address if it reports none.
-    pub fn process(&self) -> &str {
+    pub(crate) fn process(&self) -> &str {
         let run_id = self.identity.split(' ').next();
         run_id.filter(|it| !it.is_empty()).unwrap_or(&self.addr)
     }
 
-    pub const fn is_file(&self) -> bool {
+    pub(crate) const fn is_file(&self) -> bool {
         self.loaded.is_some()
     }
 
-    pub const fn may_exchange_keys(&self) -> bool {
+    pub(crate) const fn may_exchange_keys(&self) -> bool {
         self.transfers.is_some()
     }
 
     /// Returns true if the source is copied without following its writes.
-    pub const fn must_be_idle(&self) -> bool {
+    pub(crate) const fn must_be_idle(&self) -> bool {
         self.idle_since.is_some()
     }
 
     /// Makes [`Self::check_idle`] fail after any write from now on.
-    pub async fn require_idle(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn require_idle(&mut self) -> anyhow::Result<()> {
         self.idle_since = Some(self.writes().await?);
         Ok(())
     }
 
     /// Fails if a source that must be idle may have taken a write.
-    pub async fn check_idle(&self) -> anyhow::Result<()> {
+    pub(crate) async fn check_idle(&self) -> anyhow::Result<()> {
         if let Some(before) = self.idle_since {
             ensure!(
                 self.writes().await? == before,
@@ -140,12 +140,12 @@ impl Source {
     }
 
     /// Returns the number of changes since the last snapshot, if the server reports it.
-    pub async fn changes(&self) -> anyhow::Result<Option<u64>> {
+    pub(crate) async fn changes(&self) -> anyhow::Result<Option<u64>> {
         let info = info(&self.addr, &self.login).await?;
         Ok(info.get(CHANGES).and_then(|it| it.parse().ok()))
     }
 
-    pub async fn writes(&self) -> anyhow::Result<Writes> {
+    pub(crate) async fn writes(&self) -> anyhow::Result<Writes> {
         let info = info(&self.addr, &self.login).await?;
         let number = |name: &str| {
             let number = info.get(name).and_then(|it| it.parse().ok());
@@ -161,13 +161,13 @@ impl Source {
     }
 
     /// Returns the run id that the server had at the start.
-    pub fn run_id(&self) -> &str {
+    pub(crate) fn run_id(&self) -> &str {
         self.identity.split(' ').next().unwrap_or_default()
     }
 
     /// Fails with [`Changed`] if the server is not the one that it was at the start. Also fails
     /// if it may have exchanged keys with another source.
-    pub async fn check(&self) -> anyhow::Result<()> {
+    pub(crate) async fn check(&self) -> anyhow::Result<()> {
         let is_same = identity(&self.addr, &self.login).await? == self.identity;
         ensure!(is_same, Changed(self.addr.clone()));
         match &self.transfers {
@@ -177,7 +177,7 @@ impl Source {
     }
 
     /// Ends a pause that this process started. If that fails, the pause ends by its timeout.
-    pub async fn resume(&self) {
+    pub(crate) async fn resume(&self) {
         if self.may_be_paused.load(Ordering::Relaxed)
             && let Err(error) = self.client_command(&["UNPAUSE"]).await
         {
@@ -191,7 +191,7 @@ impl Source {
     }
 
     /// Pauses writes at the server. Returns false if it refuses, as Redis before 6.2 does.
-    pub async fn pause(&self, span: Duration) -> anyhow::Result<bool> {
+    pub(crate) async fn pause(&self, span: Duration) -> anyhow::Result<bool> {
         let millis = span.as_millis().to_string();
         let was_paused = self.may_be_paused.swap(true, Ordering::Relaxed);
         let Err(error) = self.client_command(&["PAUSE", &millis, "WRITE"]).await else {
@@ -211,7 +211,7 @@ impl Source {
 }
 
 /// The fields of `INFO`.
-pub async fn info(addr: &str, login: &Login) -> anyhow::Result<Fields> {
+pub(crate) async fn info(addr: &str, login: &Login) -> anyhow::Result<Fields> {
     let ask = async {
         Peer::connect_as(addr, login, ANSWER_MAX)
             .await?
@@ -241,7 +241,7 @@ async fn identity(addr: &str, login: &Login) -> anyhow::Result<String> {
 }
 
 /// Makes [`Source::check`] fail once keys may have moved between servers.
-pub async fn count_transfers(sources: &mut [Source]) -> anyhow::Result<()> {
+pub(crate) async fn count_transfers(sources: &mut [Source]) -> anyhow::Result<()> {
     let servers = sources.iter().filter(|it| !it.is_file()).count();
     for source in sources.iter_mut().filter(|it| !it.is_file()) {
         let info = info(&source.addr, &source.login).await?;
@@ -254,7 +254,7 @@ pub async fn count_transfers(sources: &mut [Source]) -> anyhow::Result<()> {
 }
 
 /// Opens the sources in `from`: a path, or addresses, URLs and paths separated by commas.
-pub async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
+pub(crate) async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
     if Path::new(from).exists() {
         return Ok(vec![Source::of_file(from).await?]);
     }
@@ -376,7 +376,7 @@ async fn cluster(peer: &mut Peer, addr: &str) -> anyhow::Result<Vec<String>> {
 }
 
 /// The number of keys of all sources.
-pub async fn keys(sources: &[Source]) -> anyhow::Result<usize> {
+pub(crate) async fn keys(sources: &[Source]) -> anyhow::Result<usize> {
     let mut keys = 0;
     for source in sources {
         keys += keys_at(&source.addr, &source.login).await?;
@@ -385,7 +385,7 @@ pub async fn keys(sources: &[Source]) -> anyhow::Result<usize> {
 }
 
 /// The number of keys in all databases of a server.
-pub async fn keys_at(addr: &str, login: &Login) -> anyhow::Result<usize> {
+pub(crate) async fn keys_at(addr: &str, login: &Login) -> anyhow::Result<usize> {
     let info = info(addr, login).await?;
     let dbs = info.iter().filter(|(name, _)| name.starts_with("db"));
     let counts = dbs.filter_map(|(_, text)| text.strip_prefix("keys=")?.split(',').next());

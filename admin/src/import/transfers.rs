@@ -36,7 +36,7 @@ const ONE_BY_ONE: &str = ". If an application sends that command, import one sou
      missing or outdated: wait until the resharding or migration has ended, and import again{}",
     if *.is_node { "" } else { ONE_BY_ONE }
 )]
-pub struct Moved {
+pub(crate) struct Moved {
     addr: String,
     command: String,
     is_node: bool,
@@ -44,7 +44,7 @@ pub struct Moved {
 
 /// How often a server has run each command that moves keys.
 #[derive(Debug)]
-pub struct Transfers {
+pub(crate) struct Transfers {
     /// The server is a node of a Redis Cluster.
     is_node: bool,
     calls: BTreeMap<&'static str, u64>,
@@ -52,7 +52,7 @@ pub struct Transfers {
 
 impl Transfers {
     /// Reads the counters. Fails if the server does not show them.
-    pub async fn read((addr, login): (&str, &Login), is_node: bool) -> anyhow::Result<Self> {
+    pub(super) async fn read((addr, login): (&str, &Login), is_node: bool) -> anyhow::Result<Self> {
         let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
         let answer = peer.call(redis::cmd("INFO").arg("commandstats")).await;
         let text: String = match answer.map_err(|it| codis_transfer::Error::of_peer(addr, it)) {
@@ -85,7 +85,7 @@ impl Transfers {
     }
 
     /// Fails with [`Moved`] if the server has run one of the commands since.
-    pub async fn check(&self, server: (&str, &Login)) -> anyhow::Result<()> {
+    pub(super) async fn check(&self, server: (&str, &Login)) -> anyhow::Result<()> {
         let now = Self::read(server, self.is_node).await?;
         let Some(command) = now.run_since(self) else {
             return Ok(());

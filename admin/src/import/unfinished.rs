@@ -18,7 +18,7 @@ use super::{Masters, product_keys};
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// The markers of one import.
-pub struct Unfinished {
+pub(crate) struct Unfinished {
     keys: Vec<String>,
     /// The number of keys in the product before this import.
     keys_before: usize,
@@ -28,7 +28,10 @@ pub struct Unfinished {
 
 impl Unfinished {
     /// Writes a marker for each source that has none.
-    pub async fn mark(sources: &[Source], product: (&Masters, &Login)) -> anyhow::Result<Self> {
+    pub(crate) async fn mark(
+        sources: &[Source],
+        product: (&Masters, &Login),
+    ) -> anyhow::Result<Self> {
         let keys_before = product_keys(product.0, product.1).await?;
         let key = |source: &Source| format!("codis-import-unfinished:{}", source.name);
         let keys: Vec<String> = sources.iter().map(key).collect();
@@ -49,7 +52,7 @@ impl Unfinished {
     /// Checks the keys that the product has beyond the `imported` ones, and returns a warning.
     ///
     /// Fails if their number has grown since before an unfinished import.
-    pub async fn check(
+    pub(super) async fn check(
         &self,
         imported: usize,
         (masters, login): (&Masters, &Login),
@@ -85,7 +88,7 @@ impl Unfinished {
     }
 
     /// Deletes the markers.
-    pub async fn finish(&self, product: (&Masters, &Login)) -> anyhow::Result<()> {
+    pub(super) async fn finish(&self, product: (&Masters, &Login)) -> anyhow::Result<()> {
         for key in &self.keys {
             call::<Value>(product, key, redis::cmd("DEL").arg(key)).await?;
         }
@@ -102,7 +105,7 @@ impl Unfinished {
      of its own, run FLUSHALL on its masters. To keep these keys, send `DEL {markers}` to a proxy. \
      Then import again"
 )]
-pub struct Leftovers {
+pub(crate) struct Leftovers {
     count: String,
     markers: String,
 }

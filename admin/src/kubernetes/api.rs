@@ -16,7 +16,7 @@ const CHART: &str = "app.kubernetes.io/name=codis-ha";
 const CALL_MAX: Duration = Duration::from_secs(30);
 
 /// The objects of one release.
-pub struct Api {
+pub(crate) struct Api {
     http: reqwest::Client,
     url: String,
     namespace: String,
@@ -24,7 +24,7 @@ pub struct Api {
 }
 
 #[derive(Clone, Copy)]
-pub enum Kind {
+pub(crate) enum Kind {
     Pod,
     Claim,
     StatefulSet,
@@ -34,7 +34,7 @@ pub enum Kind {
 
 /// Names an object. A change does not affect a later object with the same name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Id {
+pub(crate) struct Id {
     pub name: String,
     pub uid: String,
     /// If set, a change also requires that the object is unchanged.
@@ -63,7 +63,7 @@ fn account_file(name: &str) -> anyhow::Result<String> {
 }
 
 impl Api {
-    pub fn in_cluster(release: &str) -> anyhow::Result<Self> {
+    pub(crate) fn in_cluster(release: &str) -> anyhow::Result<Self> {
         let variable = |name| {
             let text = || format!("{name} is not set: only the job of the Helm chart can run this");
             std::env::var(name).with_context(text)
@@ -85,7 +85,7 @@ impl Api {
         })
     }
 
-    pub async fn list(&self, kind: Kind) -> anyhow::Result<Vec<Object>> {
+    pub(super) async fn list(&self, kind: Kind) -> anyhow::Result<Vec<Object>> {
         let mut all = match kind {
             Kind::Pod | Kind::Claim => {
                 self.select(kind, &format!("{CHART},{INSTANCE}={}", self.release))
@@ -98,7 +98,7 @@ impl Api {
     }
 
     /// Lists the objects of this chart in the namespace.
-    pub async fn of_all_releases(&self, kind: Kind) -> anyhow::Result<Vec<Object>> {
+    pub(crate) async fn of_all_releases(&self, kind: Kind) -> anyhow::Result<Vec<Object>> {
         self.select(kind, CHART).await
     }
 
@@ -111,12 +111,12 @@ impl Api {
         Ok(self.get::<List>(&path).await?.items)
     }
 
-    pub async fn node(&self, name: &str) -> anyhow::Result<Object> {
+    pub(crate) async fn node(&self, name: &str) -> anyhow::Result<Object> {
         self.get(&format!("/api/v1/nodes/{name}")).await
     }
 
     /// Deletes an object, unless it is gone already.
-    pub async fn delete(&self, kind: Kind, id: &Id) -> anyhow::Result<()> {
+    pub(super) async fn delete(&self, kind: Kind, id: &Id) -> anyhow::Result<()> {
         let path = format!("{}/{}", self.path(kind), id.name);
         let answer = self.call(Method::DELETE, &path, Some(id.delete_options()));
         let answer = answer.await.map(drop);
@@ -124,7 +124,7 @@ impl Api {
     }
 
     /// Deletes a pod if its disruption budget allows it.
-    pub async fn evict(&self, id: &Id) -> anyhow::Result<()> {
+    pub(crate) async fn evict(&self, id: &Id) -> anyhow::Result<()> {
         let path = format!("{}/{}/eviction", self.path(Kind::Pod), id.name);
         let body = json!({
             "apiVersion": "policy/v1",
@@ -136,13 +136,18 @@ impl Api {
         answer.with_context(|| format!("cannot evict {}", id.name))
     }
 
-    pub async fn annotate_set(&self, id: &Id, name: &str, value: &str) -> anyhow::Result<()> {
+    pub(crate) async fn annotate_set(
+        &self,
+        id: &Id,
+        name: &str,
+        value: &str,
+    ) -> anyhow::Result<()> {
         let patch = json!({"metadata": {"annotations": {name: value}}});
         self.patch(Kind::StatefulSet, id, patch).await
     }
 
     /// Makes Kubernetes delete a budget when all of these stateful sets are gone.
-    pub async fn set_owners(&self, budget: &Id, sets: &[&Id]) -> anyhow::Result<()> {
+    pub(crate) async fn set_owners(&self, budget: &Id, sets: &[&Id]) -> anyhow::Result<()> {
         let owner = |set: &&Id| {
             let Id { name, uid, .. } = set;
             json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": name, "uid": uid})

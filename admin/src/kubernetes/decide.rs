@@ -20,7 +20,7 @@ const STUCK_AFTER: Duration = Duration::from_secs(60);
 type Product<'a> = Result<&'a Status, &'a str>;
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Next<'a> {
+pub(crate) enum Next<'a> {
     /// All pods are up to date and ready.
     Done,
     Wait(String),
@@ -34,7 +34,7 @@ pub enum Next<'a> {
 ///
 /// Ready servers wait for the update of the sentinels. Each stop of a server takes an election,
 /// which is slow while a sentinel is missing.
-pub fn round<'a>(sets: &[&'a Set], product: Product<'_>, now: Timestamp) -> Vec<Next<'a>> {
+pub(crate) fn round<'a>(sets: &[&'a Set], product: Product<'_>, now: Timestamp) -> Vec<Next<'a>> {
     let is_busy = |set: &&Set| set.component == "sentinel" && next(set, product, now) != Next::Done;
     let are_sentinels_busy = sets.iter().any(is_busy);
     let decide = |set: &&'a Set| match next(set, product, now) {
@@ -113,7 +113,7 @@ fn next<'a>(set: &'a Set, product: Product<'_>, now: Timestamp) -> Next<'a> {
     }
 }
 
-pub fn stopping(pod: &Pod) -> String {
+pub(crate) fn stopping(pod: &Pod) -> String {
     format!("{} is stopping", pod.id.name)
 }
 

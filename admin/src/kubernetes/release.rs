@@ -10,19 +10,19 @@ use serde_json::Value;
 use super::api::{Api, Id, Kind};
 
 /// The annotation for [`Set::kept_from`].
-pub const KEPT_FROM: &str = "codis-ha/kept-from";
+pub(crate) const KEPT_FROM: &str = "codis-ha/kept-from";
 /// The annotation for [`Set::job`]. Jobs have it too.
-pub const JOB: &str = "codis-ha/job";
+pub(crate) const JOB: &str = "codis-ha/job";
 /// The label with the name of a release.
-pub const INSTANCE: &str = "app.kubernetes.io/instance";
+pub(crate) const INSTANCE: &str = "app.kubernetes.io/instance";
 
-pub struct Release {
+pub(crate) struct Release {
     /// By component, such as `proxy` or `server-2`.
     pub sets: BTreeMap<String, Set>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Set {
+pub(crate) struct Set {
     pub id: Id,
     pub component: String,
     pub replicas: usize,
@@ -37,7 +37,7 @@ pub struct Set {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pod {
+pub(crate) struct Pod {
     pub id: Id,
     pub ordinal: usize,
     /// Its name in the addresses of the product.
@@ -55,7 +55,7 @@ pub struct Pod {
 
 /// An object of any kind.
 #[derive(Deserialize)]
-pub struct Object {
+pub(crate) struct Object {
     pub metadata: Metadata,
     #[serde(default)]
     spec: Value,
@@ -65,7 +65,7 @@ pub struct Object {
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Metadata {
+pub(crate) struct Metadata {
     pub name: String,
     pub labels: BTreeMap<String, String>,
     annotations: BTreeMap<String, String>,
@@ -79,25 +79,25 @@ pub struct Metadata {
 impl Object {
     /// Returns the name of its release. Argo CD overwrites that label of the objects that it
     /// creates, but neither their selectors nor their templates.
-    pub fn instance(&self) -> &str {
+    pub(crate) fn instance(&self) -> &str {
         let selected = self.spec["selector"]["matchLabels"][INSTANCE].as_str();
         let of_pods = self.spec["template"]["metadata"]["labels"][INSTANCE].as_str();
         let own = self.metadata.labels.get(INSTANCE).map(String::as_str);
         selected.or(of_pods).or(own).unwrap_or_default()
     }
 
-    pub fn has_condition(&self, name: &str) -> bool {
+    pub(crate) fn has_condition(&self, name: &str) -> bool {
         let mut conditions = self.status["conditions"].as_array().into_iter().flatten();
         conditions.any(|it| it["type"] == name && it["status"] == "True")
     }
 }
 
 impl Metadata {
-    pub fn annotation(&self, name: &str) -> Option<&str> {
+    pub(crate) fn annotation(&self, name: &str) -> Option<&str> {
         self.annotations.get(name).map(String::as_str)
     }
 
-    pub fn id(&self) -> Id {
+    pub(super) fn id(&self) -> Id {
         Id {
             name: self.name.clone(),
             uid: self.uid.clone(),
@@ -105,18 +105,18 @@ impl Metadata {
         }
     }
 
-    pub fn component(&self) -> &str {
+    pub(crate) fn component(&self) -> &str {
         let label = self.labels.get("app.kubernetes.io/component");
         label.map_or("", String::as_str)
     }
 
-    pub fn created(&self) -> Timestamp {
+    pub(crate) fn created(&self) -> Timestamp {
         self.creation_timestamp.parse().unwrap_or_default()
     }
 }
 
 impl Release {
-    pub async fn read(api: &Api, domain: &str) -> anyhow::Result<Self> {
+    pub(super) async fn read(api: &Api, domain: &str) -> anyhow::Result<Self> {
         let sets = api.list(Kind::StatefulSet).await?;
         let pods = api.list(Kind::Pod).await?;
         let sets = sets.iter().map(|it| Set::of(it, &pods, domain));
@@ -125,11 +125,11 @@ impl Release {
         })
     }
 
-    pub fn pods(&self) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn pods(&self) -> impl Iterator<Item = &Pod> {
         self.sets.values().flat_map(|it| &it.pods)
     }
 
-    pub fn pod_at(&self, addr: &str) -> Option<&Pod> {
+    pub(crate) fn pod_at(&self, addr: &str) -> Option<&Pod> {
         self.pods().find(|it| it.host == host_of(addr))
     }
 }
@@ -163,12 +163,12 @@ impl Set {
     }
 
     /// Returns the id of its group, if its pods are servers.
-    pub fn group(&self) -> Option<u32> {
+    pub(super) fn group(&self) -> Option<u32> {
         self.component.strip_prefix("server-")?.parse().ok()
     }
 
     /// Returns true if all its pods exist and are ready.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.pods.iter().filter(|it| it.is_ready()).count() >= self.replicas
     }
 }
@@ -198,7 +198,7 @@ impl Pod {
         })
     }
 
-    pub const fn is_ready(&self) -> bool {
+    pub(crate) const fn is_ready(&self) -> bool {
         self.unready_since.is_none() && !self.is_stopping
     }
 }

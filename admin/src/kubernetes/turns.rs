@@ -9,7 +9,7 @@ use super::release::{JOB, Object};
 
 /// One job that rolls out a revision.
 #[derive(Debug)]
-pub struct Turn {
+pub(crate) struct Turn {
     pub id: Id,
     /// The name of its revision's own job.
     pub revision: String,
@@ -18,14 +18,14 @@ pub struct Turn {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     Complete,
     Failed,
 }
 
 impl Turn {
     /// Returns `None` for hooks and backups.
-    pub fn of(job: &Object) -> Option<Self> {
+    pub(super) fn of(job: &Object) -> Option<Self> {
         let metadata = &job.metadata;
         let is_hook = metadata.annotation("helm.sh/hook").is_some();
         let outcomes = [("Complete", Outcome::Complete), ("Failed", Outcome::Failed)];
@@ -43,12 +43,12 @@ impl Turn {
     }
 
     /// Returns true if an operator has started it. No role lets another job delete it.
-    pub fn is_manual(&self) -> bool {
+    pub(crate) fn is_manual(&self) -> bool {
         self.id.name != self.revision
     }
 
     /// Returns a job that must end before this one acts. A revision's own job waits for none.
-    pub fn predecessor<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
+    pub(crate) fn predecessor<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
         let rank = |it: &Self| (it.is_manual(), it.created, it.id.name.clone());
         let mut running = all
             .iter()
@@ -59,7 +59,7 @@ impl Turn {
 
 /// Returns why a revision has not been rolled out. A manual job can be left from an earlier time
 /// with this revision, so it counts only after the revision's own job, or else after `since`.
-pub fn check_complete(all: &[Turn], revision: &str, since: Timestamp) -> Result<(), String> {
+pub(crate) fn check_complete(all: &[Turn], revision: &str, since: Timestamp) -> Result<(), String> {
     let own = all.iter().find(|it| it.id.name == revision);
     let since = own.map_or(since, |it| it.created);
     let turns = all

@@ -24,7 +24,7 @@ const FORMAT: u32 = 3;
 const BYTES_MAX: u64 = 20 << 20;
 
 #[derive(Clone, Debug)]
-pub struct Bundle {
+pub(crate) struct Bundle {
     pub layout: Layout,
     pub host: Host,
     pub secrets: Secrets,
@@ -33,7 +33,7 @@ pub struct Bundle {
 
 /// What all bundles of one run of `init` share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Issue {
+pub(crate) struct Issue {
     /// Higher for each run.
     pub serial: i64,
     /// `apply` had begun to create the cluster before that run.
@@ -53,7 +53,7 @@ pub struct Issue {
 }
 
 impl Issue {
-    pub fn has_rotated(&self) -> bool {
+    pub(crate) fn has_rotated(&self) -> bool {
         self.files.contains_key(Secret::Sentinel.file_name())
     }
 }
@@ -70,11 +70,11 @@ struct Manifest {
 
 impl Bundle {
     /// Returns true if its host is removed. It has no secrets then.
-    pub fn is_last(&self) -> bool {
+    pub(crate) fn is_last(&self) -> bool {
         self.layout.cluster.host(self.host.address).is_none()
     }
 
-    pub fn encode(&self) -> anyhow::Result<Vec<u8>> {
+    pub(super) fn encode(&self) -> anyhow::Result<Vec<u8>> {
         let secrets = self.secrets.0.iter();
         let mut files =
             BTreeMap::from_iter(secrets.map(|(it, text)| (it.file_name(), text.clone())));
@@ -100,7 +100,7 @@ impl Bundle {
         Ok(tar.into_inner()?)
     }
 
-    pub fn load(path: &Path) -> anyhow::Result<Self> {
+    pub(super) fn load(path: &Path) -> anyhow::Result<Self> {
         let shown = path.display();
         if path == Path::new("-") {
             let bundle = Self::decode(std::io::stdin().lock());
@@ -114,7 +114,7 @@ impl Bundle {
         })
     }
 
-    pub fn decode(bytes: impl Read) -> anyhow::Result<Self> {
+    pub(super) fn decode(bytes: impl Read) -> anyhow::Result<Self> {
         // The errors of tar quote the file, which may be a secret.
         let files = unpack(bytes).map_err(|_| anyhow!("it is damaged, or not a tar file"))?;
         let manifest = files.get(MANIFEST).context("it has no bundle.json")?;

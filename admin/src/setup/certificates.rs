@@ -19,7 +19,7 @@ const CA_DAYS: i64 = 36500;
 
 impl Authority {
     /// Creates a CA, which is trusted besides those that `secrets` has.
-    pub fn create(self, secrets: &mut Secrets, today: Date) -> anyhow::Result<()> {
+    pub(super) fn create(self, secrets: &mut Secrets, today: Date) -> anyhow::Result<()> {
         let key = KeyPair::generate()?;
         let own = valid(authority(&key), today, CA_DAYS)?.self_signed(&key)?;
         let earlier = secrets.get(self.certificates).unwrap_or_default();
@@ -28,7 +28,7 @@ impl Authority {
     }
 
     /// Returns a new key and its certificate, for a host or else for `codis-admin`.
-    pub fn issue(
+    pub(super) fn issue(
         self,
         secrets: &Secrets,
         host: Option<(&Host, &Cluster)>,
@@ -62,7 +62,7 @@ impl Authority {
     }
 
     /// Returns the last day of the certificates that are issued today.
-    pub fn expiry(self, today: Date) -> Date {
+    pub(crate) fn expiry(self, today: Date) -> Date {
         today.saturating_add(self.days.days())
     }
 

@@ -21,14 +21,14 @@ const EARLIER_MAX: usize = 512;
 const ID_BYTES: usize = 8;
 
 #[derive(Clone)]
-pub struct Content {
+pub(crate) struct Content {
     pub layout: Layout,
     pub(super) secrets: Secrets,
     pub state: State,
 }
 
 /// Returns the refusal of a description that does not follow the cluster's.
-pub fn missed_change(folder: &str) -> String {
+pub(crate) fn missed_change(folder: &str) -> String {
     format!(
         "the cluster has a change that this description has missed, so it is an old copy. Use the \
          current folder, or get the cluster's description with: codis-admin init {folder} --fetch"
@@ -81,7 +81,7 @@ impl Content {
     }
 
     /// Reads what `apply` needs, which is no key of a CA. Refuses what no bundle has had yet.
-    pub fn for_apply(folder: &Folder, layout: &Layout) -> anyhow::Result<Self> {
+    pub(crate) fn for_apply(folder: &Folder, layout: &Layout) -> anyhow::Result<Self> {
         let mut content = Self {
             layout: layout.clone(),
             secrets: folder.passwords()?,
@@ -189,7 +189,7 @@ impl Content {
     }
 
     /// Refuses a folder that has missed a change of the stored revision.
-    pub fn follow(&mut self, folder: &Folder, stored: &Revision) -> anyhow::Result<()> {
+    pub(crate) fn follow(&mut self, folder: &Folder, stored: &Revision) -> anyhow::Result<()> {
         ensure!(
             self.state.revision.follows(stored),
             missed_change(&folder.word())
@@ -206,7 +206,7 @@ impl Content {
     }
 
     /// Records the revision before the cluster gets it, and makes later bundles refuse `--new`.
-    pub fn note_applying(&mut self, folder: &Folder) -> anyhow::Result<()> {
+    pub(crate) fn note_applying(&mut self, folder: &Folder) -> anyhow::Result<()> {
         let (_lock, now) = (folder.lock()?, folder.state()?);
         ensure!(
             now.serial == self.state.serial,
@@ -220,7 +220,7 @@ impl Content {
     }
 
     /// Returns what the proxies must report, if the folder has users.
-    pub fn users_digest(&self) -> anyhow::Result<Option<String>> {
+    pub(crate) fn users_digest(&self) -> anyhow::Result<Option<String>> {
         let users = self.secrets.get(Secret::Users);
         users
             .map(|it| extras::users_digest(it, &self.secrets))
@@ -287,7 +287,7 @@ impl Content {
 
     /// Writes the bundles again if `join` can now end a server or a host, and returns notes about
     /// that. `before` are the servers that the records had.
-    pub fn after_removals(
+    pub(crate) fn after_removals(
         &self,
         folder: &Folder,
         before: &BTreeSet<String>,

@@ -49,7 +49,7 @@ struct Run<'a> {
     lock: Option<Lock>,
 }
 
-pub async fn run(command: &Deploy, common: &Common) -> anyhow::Result<Answer> {
+pub(crate) async fn run(command: &Deploy, common: &Common) -> anyhow::Result<Answer> {
     let mut run = Run::new(command, common).context(UNCHANGED)?;
     let packages = command
         .packages

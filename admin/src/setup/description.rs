@@ -30,28 +30,28 @@ const FIXED_PORTS: [u16; 9] = [
 
 impl Description {
     /// Iterates over the servers of all groups, and the spares.
-    pub fn all_servers(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn all_servers(&self) -> impl Iterator<Item = &String> {
         self.groups.values().chain(&self.spares).flatten()
     }
 
-    pub fn all_sentinels(&self) -> &[String] {
+    pub(crate) fn all_sentinels(&self) -> &[String] {
         self.sentinels.as_deref().unwrap_or_default()
     }
 
-    pub fn server_ports(&self, host: &Host) -> BTreeSet<u16> {
+    pub(crate) fn server_ports(&self, host: &Host) -> BTreeSet<u16> {
         ports_at(host, self.all_servers()).collect()
     }
 
-    pub fn sentinel_port(&self, host: &Host) -> Option<u16> {
+    pub(crate) fn sentinel_port(&self, host: &Host) -> Option<u16> {
         ports_at(host, self.all_sentinels().iter()).next()
     }
 
-    pub fn zone_of(&self, host: &Host) -> Option<&String> {
+    pub(crate) fn zone_of(&self, host: &Host) -> Option<&String> {
         self.zones.as_ref()?.get(&host.address.to_string())
     }
 
     /// Returns the memory that a host needs. A fork and a sync take half as much again as the data.
-    pub fn memory_of(&self, cluster: &Cluster, host: &Host) -> u64 {
+    pub(crate) fn memory_of(&self, cluster: &Cluster, host: &Host) -> u64 {
         let servers = self.server_ports(host).len() as u64;
         let each = cluster.maxmemory.bytes().unsigned_abs();
         let data = servers.saturating_mul(each.saturating_add(each / 2));
@@ -59,7 +59,7 @@ impl Description {
     }
 
     /// Returns why the hosts cannot run this description, or would not survive the loss of one.
-    pub fn problems(&self, cluster: &Cluster) -> Vec<String> {
+    pub(crate) fn problems(&self, cluster: &Cluster) -> Vec<String> {
         let mut problems = Vec::new();
         if self.write_ack.is_none() {
             problems.push(
@@ -97,7 +97,7 @@ impl Description {
     }
 
     /// Describes the groups that would not survive the loss of one host.
-    pub fn group_problems(&self) -> Vec<String> {
+    pub(crate) fn group_problems(&self) -> Vec<String> {
         let groups = self.groups.iter();
         let weak = groups.filter(|(_, servers)| host_count(servers) < servers.len().max(2));
         weak.map(|(id, _)| format!("group {id} needs two servers or more, each on another host"))
@@ -105,7 +105,7 @@ impl Description {
     }
 
     /// Returns the text that parses as this description.
-    pub fn text(&self, cluster: &Cluster) -> String {
+    pub(crate) fn text(&self, cluster: &Cluster) -> String {
         let mut text = format!(
             "# The cluster {}, for `codis-admin init` and `apply`. This file has no secret.\n\
              # `init` drops your comments when it changes the file.\n",
@@ -157,7 +157,7 @@ fn host_count(addrs: &[String]) -> usize {
     BTreeSet::from_iter(addrs.iter().map(|it| host_of(it))).len()
 }
 
-pub fn backup_text(backup: &Backup) -> String {
+pub(crate) fn backup_text(backup: &Backup) -> String {
     let mut lines = vec![format!("\n\n[backup]\ntarget = {}", json!(backup.target))];
     lines.extend(backup.keep.iter().map(|it| format!("keep = {}", json!(it))));
     lines.extend(backup.host.map(|it| format!("host = \"{it}\"")));
@@ -223,7 +223,7 @@ fn inverted<K, V: Ord>(map: &BTreeMap<K, V>) -> BTreeMap<&V, Vec<&K>> {
     keys
 }
 
-pub fn port_of(addr: &str) -> u16 {
+pub(crate) fn port_of(addr: &str) -> u16 {
     let port = addr.rsplit(':').next();
     port.and_then(|it| it.parse().ok()).unwrap_or_default()
 }

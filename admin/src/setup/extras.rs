@@ -13,13 +13,13 @@ const METADATA: &str = "CODIS_BACKUP_METADATA_CREDENTIALS";
 const KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
 
 /// Returns the digest that a proxy reports for these users, or why it would refuse them.
-pub fn users_digest(text: &str, secrets: &Secrets) -> anyhow::Result<String> {
+pub(crate) fn users_digest(text: &str, secrets: &Secrets) -> anyhow::Result<String> {
     let key = secrets.require(Secret::Server)?;
     codis_acl::proxy::users_digest(text.as_bytes(), key).map_err(|it| anyhow!("{it}"))
 }
 
 /// Reads `bucket.env`. No error quotes the file.
-pub fn bucket_variables(text: &str) -> anyhow::Result<BTreeMap<String, String>> {
+pub(crate) fn bucket_variables(text: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let mut variables = BTreeMap::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
@@ -57,7 +57,7 @@ pub fn bucket_variables(text: &str) -> anyhow::Result<BTreeMap<String, String>> 
 }
 
 /// Returns why a program would refuse one of [`Secret::EXTRAS`].
-pub fn check(extra: Secret, text: &str, secrets: &Secrets) -> anyhow::Result<()> {
+pub(crate) fn check(extra: Secret, text: &str, secrets: &Secrets) -> anyhow::Result<()> {
     match extra {
         Secret::Users => users_digest(text, secrets).map(drop),
         Secret::Bucket => bucket_variables(text).map(drop),
@@ -66,7 +66,7 @@ pub fn check(extra: Secret, text: &str, secrets: &Secrets) -> anyhow::Result<()>
 }
 
 /// Refuses a bucket without keys, and keys without a bucket.
-pub fn check_bucket(layout: &Layout, secrets: &Secrets) -> anyhow::Result<()> {
+pub(crate) fn check_bucket(layout: &Layout, secrets: &Secrets) -> anyhow::Result<()> {
     let has_bucket = layout.cluster.backup.iter().any(Backup::is_in_bucket);
     match (has_bucket, secrets.get(Secret::Bucket).is_some()) {
         (true, false) => {
@@ -81,7 +81,7 @@ pub fn check_bucket(layout: &Layout, secrets: &Secrets) -> anyhow::Result<()> {
 }
 
 /// Returns the file that an operator has probably meant by `name`, which `init` would ignore.
-pub fn meant(name: &str) -> Option<Secret> {
+pub(crate) fn meant(name: &str) -> Option<Secret> {
     let name = name.to_lowercase();
     let name = name.trim_end_matches(".txt").trim();
     let is_backup = name.ends_with('~') || name.starts_with(['.', '#']);

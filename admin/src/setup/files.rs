@@ -7,7 +7,7 @@ mod tests;
 use serde_json::json;
 use toml::de::DeTable;
 
-pub use self::programs::ALERT_SCRIPT;
+pub(crate) use self::programs::ALERT_SCRIPT;
 use super::layout::Layout;
 use super::rotation::Password;
 use super::secrets::{Secret, Secrets};
@@ -15,25 +15,26 @@ use crate::apply::cluster::{DASHBOARD_PORT, ETCD_PEER_PORT, ETCD_PORT, Host, Rol
 use crate::apply::settings::{SHIPPED_DASHBOARD, SHIPPED_PROXY};
 
 /// The first line of each settings file.
-pub const HEADER: &str = "# Written by `codis-admin join`, which keeps this file if you edit it.";
-pub const ADMIN_VARIABLES: &str = "/etc/codis/admin.env";
+pub(crate) const HEADER: &str =
+    "# Written by `codis-admin join`, which keeps this file if you edit it.";
+pub(crate) const ADMIN_VARIABLES: &str = "/etc/codis/admin.env";
 /// What the HTTP ports accept. The units name it, and their processes read it again.
 const HTTP_PASSWORDS: &str = "/etc/codis/secrets/admin-accepted";
-pub const SENTINEL_UNIT: &str = "codis-sentinel.service";
-pub const DASHBOARD_UNIT: &str = "codis-dashboard.service";
-pub const DESCRIPTION: &str = "/etc/codis/cluster.toml";
-pub const ETCD_UNIT: &str = "etcd.service";
-pub const ETCD_DROP_IN: &str = "/etc/systemd/system/etcd.service.d/codis.conf";
+pub(crate) const SENTINEL_UNIT: &str = "codis-sentinel.service";
+pub(crate) const DASHBOARD_UNIT: &str = "codis-dashboard.service";
+pub(crate) const DESCRIPTION: &str = "/etc/codis/cluster.toml";
+pub(crate) const ETCD_UNIT: &str = "etcd.service";
+pub(crate) const ETCD_DROP_IN: &str = "/etc/systemd/system/etcd.service.d/codis.conf";
 /// Keeps needrestart from restarting all members at once.
 const ETCD_NEEDRESTART: &str = "/etc/needrestart/conf.d/codis-etcd.conf";
 /// While it exists, etcd may start without data.
-pub const ETCD_FIRST_START: &str = "/run/codis-etcd-first-start";
-pub const PROXY_UNIT: &str = "codis-proxy.service";
-pub const PAGE_UNIT: &str = "codis-fe.service";
-pub const FOLLOWER_UNIT: &str = "codis-backup-follower.service";
-pub const FOLLOWER_VARIABLES: &str = "/etc/default/codis-backup-follower";
-pub const PRUNE_TIMER: &str = "codis-backup-prune.timer";
-pub const SERVER_VARIABLES: &str = "/etc/default/codis-server";
+pub(crate) const ETCD_FIRST_START: &str = "/run/codis-etcd-first-start";
+pub(crate) const PROXY_UNIT: &str = "codis-proxy.service";
+pub(crate) const PAGE_UNIT: &str = "codis-fe.service";
+pub(crate) const FOLLOWER_UNIT: &str = "codis-backup-follower.service";
+pub(crate) const FOLLOWER_VARIABLES: &str = "/etc/default/codis-backup-follower";
+pub(crate) const PRUNE_TIMER: &str = "codis-backup-prune.timer";
+pub(crate) const SERVER_VARIABLES: &str = "/etc/default/codis-server";
 const ETCD_VARIABLES: &str = "/etc/codis-coordinator/etcd.env";
 const RECOMMENDED: &str = include_str!("../../../conf/recommended.toml");
 
@@ -79,14 +80,14 @@ struct Recommended {
 
 /// All that a host gets.
 #[derive(Clone, Default)]
-pub struct Installation {
+pub(crate) struct Installation {
     pub files: Vec<File>,
     /// In the order of their start.
     pub units: Vec<Unit>,
 }
 
 #[derive(Clone)]
-pub struct File {
+pub(super) struct File {
     pub path: String,
     pub text: String,
     /// The account `etcd` reads it too.
@@ -96,7 +97,7 @@ pub struct File {
 }
 
 #[derive(Clone, Debug)]
-pub struct Unit {
+pub(crate) struct Unit {
     pub name: String,
     /// The package that has it.
     pub package: &'static str,
@@ -112,7 +113,7 @@ struct Writer<'a> {
 
 impl File {
     /// Returns true if a unit reads it only at its start.
-    pub fn is_read_by(&self, unit: &str) -> bool {
+    pub(crate) fn is_read_by(&self, unit: &str) -> bool {
         let passwords: &[Secret] = match unit {
             PAGE_UNIT => &[Secret::Admin],
             FOLLOWER_UNIT => &[Secret::Admin, Secret::Server],
@@ -139,21 +140,21 @@ impl Recommended {
 }
 
 /// Returns what the packages install at `path`.
-pub fn packaged(path: &str) -> Option<&'static str> {
+pub(crate) fn packaged(path: &str) -> Option<&'static str> {
     PACKAGED.iter().find(|it| it.0 == path).map(|it| it.1)
 }
 
 /// Returns the data directory of the cluster's etcd. Debian's own has another one.
-pub fn etcd_data(layout: &Layout) -> String {
+pub(crate) fn etcd_data(layout: &Layout) -> String {
     format!("/var/lib/etcd/codis-{}", layout.cluster.name)
 }
 
-pub fn etcd_peer_url(address: impl std::fmt::Display) -> String {
+pub(crate) fn etcd_peer_url(address: impl std::fmt::Display) -> String {
     format!("https://{address}:{ETCD_PEER_PORT}")
 }
 
 /// Returns the address of etcd for a client with these files.
-pub fn etcd_address(servers: &[String], ca: &str, identity: &str) -> String {
+pub(crate) fn etcd_address(servers: &[String], ca: &str, identity: &str) -> String {
     format!(
         "{}?ca={ca}&cert={identity}&key={identity}",
         servers.join(",")
@@ -161,7 +162,11 @@ pub fn etcd_address(servers: &[String], ca: &str, identity: &str) -> String {
 }
 
 /// Returns the installation of `host`, from the secrets of its bundle.
-pub fn render(layout: &Layout, host: &Host, secrets: &Secrets) -> anyhow::Result<Installation> {
+pub(crate) fn render(
+    layout: &Layout,
+    host: &Host,
+    secrets: &Secrets,
+) -> anyhow::Result<Installation> {
     let mut writer = Writer {
         layout,
         host,

@@ -30,14 +30,14 @@ const RESTORE: &str = "restore the folder from its backup, or see \"A lost folde
                        docs/lost-folder.md";
 
 #[derive(Clone, Debug)]
-pub struct Folder {
+pub(crate) struct Folder {
     pub(super) path: PathBuf,
 }
 
 /// What `init` remembers besides the description.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct State {
+pub(crate) struct State {
     /// Of the last bundles.
     pub serial: i64,
     /// `apply` has begun to create the cluster.
@@ -75,7 +75,7 @@ pub struct State {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct UnconfirmedCa {
+pub(crate) struct UnconfirmedCa {
     /// The hosts that keep their certificates of the old CA.
     pub certified: BTreeSet<Ipv4Addr>,
     /// The new hosts that get their proxies with the confirmation.
@@ -90,7 +90,7 @@ pub(super) fn authorities(cluster: &Cluster) -> impl Iterator<Item = Authority> 
 
 impl Folder {
     /// Returns the folder of a description with hosts, if it is in one.
-    pub fn of_description(file: &str) -> Option<Self> {
+    pub(crate) fn of_description(file: &str) -> Option<Self> {
         let path = Path::new(file).parent()?;
         let folder = Self::at(path);
         let is_one =
@@ -108,7 +108,7 @@ impl Folder {
         Self { path }
     }
 
-    pub fn file(&self, secret: Secret) -> PathBuf {
+    pub(crate) fn file(&self, secret: Secret) -> PathBuf {
         match Secret::EXTRAS.contains(&secret) {
             true => self.path.join(secret.file_name()),
             false => self.path.join(SECRETS).join(secret.file_name()),
@@ -120,7 +120,7 @@ impl Folder {
         codis_core::escape::shell_word(&self.path.display().to_string())
     }
 
-    pub fn description(&self) -> PathBuf {
+    pub(crate) fn description(&self) -> PathBuf {
         self.path.join(DESCRIPTION)
     }
 
@@ -170,7 +170,7 @@ impl Folder {
     }
 
     /// Refuses a description that needs other CAs than the folder has.
-    pub fn check_authorities(&self, cluster: &Cluster) -> anyhow::Result<()> {
+    pub(crate) fn check_authorities(&self, cluster: &Cluster) -> anyhow::Result<()> {
         let has = |secret| self.file(secret).exists();
         let (had_tls, had_etcd) = (has(Secret::TlsCa), has(Secret::EtcdCa));
         ensure!(
@@ -269,12 +269,12 @@ impl Folder {
         Ok(secrets.require(secret)?.to_owned())
     }
 
-    pub fn login(&self, secret: Secret) -> anyhow::Result<Login> {
+    pub(crate) fn login(&self, secret: Secret) -> anyhow::Result<Login> {
         Ok(Login::with_password(&self.password(secret)?))
     }
 
     /// Sets the TLS policy of this process, and returns the password of the dashboards.
-    pub fn log_in(&self) -> anyhow::Result<String> {
+    pub(crate) fn log_in(&self) -> anyhow::Result<String> {
         match self.borrowed_identity() {
             file if file.exists() => self.log_in_with(file),
             _ => self.log_in_with(self.file(Secret::TlsIdentity)),

@@ -27,7 +27,7 @@ const KEEPS_SPEED: &str = "this cluster may lose any key, so cluster.toml now ha
                            its speed. For a master that syncs each write and for confirmed reads, \
                            delete `appendfsync` and `proxy_read_ack` there, and repeat this";
 
-pub async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
+pub(crate) async fn run(command: &Init, common: &Common) -> anyhow::Result<Answer> {
     let folder = Folder::at(&command.folder);
     let today = jiff::Timestamp::now().to_zoned(TimeZone::UTC).date();
     let exists = folder.exists().context(UNCHANGED)?;

@@ -5,7 +5,7 @@ mod distribution;
 mod edits;
 mod executables;
 mod former;
-pub mod host;
+pub(crate) mod host;
 mod passwords;
 mod peers;
 mod programs;
@@ -14,7 +14,7 @@ mod report;
 mod restarts;
 mod start;
 mod survey;
-pub mod systemd;
+pub(crate) mod systemd;
 mod versions;
 
 use std::fs::{self, File};
@@ -29,10 +29,10 @@ use self::edits::Action;
 use self::former::{Former, Leave};
 use self::host::Accounts;
 use self::peers::Peers;
-pub use self::record::{FILE as JOINED, Record};
-pub use self::report::Report;
-pub use self::start::retry;
-pub use self::survey::Survey;
+pub(crate) use self::record::{FILE as JOINED, Record};
+pub(crate) use self::report::Report;
+pub(crate) use self::start::retry;
+pub(crate) use self::survey::Survey;
 use super::bundle::Bundle;
 use super::running::Running;
 use super::secrets::Secret;
@@ -44,8 +44,8 @@ use crate::dashboard::Dashboard;
 use crate::dashboard::releases::TooOld;
 use crate::output::Answer;
 
-pub const BUSY: &str = "another `join` or `restart` is running on this host";
-pub const REPEAT: &str = "correct this, and repeat the command";
+pub(crate) const BUSY: &str = "another `join` or `restart` is running on this host";
+pub(crate) const REPEAT: &str = "correct this, and repeat the command";
 const LOCK: &str = "/run/codis-join.lock";
 /// The ending of the newer version of an edited file.
 const OFFERED: &str = ".new";
@@ -64,7 +64,7 @@ struct Plan {
     warnings: Vec<String>,
 }
 
-pub async fn run(command: &Join, common: &Common) -> anyhow::Result<Answer> {
+pub(crate) async fn run(command: &Join, common: &Common) -> anyhow::Result<Answer> {
     let bundle = Bundle::load(&command.bundle).context(UNCHANGED)?;
     host::check_address(&bundle).context(UNCHANGED)?;
     let _lock = lock("join")?;
@@ -99,7 +99,7 @@ pub async fn run(command: &Join, common: &Common) -> anyhow::Result<Answer> {
 }
 
 /// Keeps other runs from this host's files and units, until the result is dropped.
-pub fn lock(command: &str) -> anyhow::Result<File> {
+pub(crate) fn lock(command: &str) -> anyhow::Result<File> {
     let is_root = rustix::process::geteuid().is_root();
     ensure!(
         is_root,

@@ -3,7 +3,7 @@
 mod removal;
 mod speed;
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -32,7 +32,7 @@ const MAXMEMORY_MIN_MIB: i64 = 256;
 
 /// A host as the command line names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Machine {
+pub(crate) struct Machine {
     pub address: Ipv4Addr,
     pub name: Option<String>,
     pub zone: Option<String>,
@@ -40,7 +40,7 @@ pub struct Machine {
 
 /// A description that has hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Layout {
+pub(crate) struct Layout {
     /// Without its `cluster`.
     pub wanted: Description,
     pub cluster: Cluster,
@@ -48,7 +48,7 @@ pub struct Layout {
 
 impl Layout {
     /// Returns an error if the description has no hosts, or is not safe.
-    pub fn of(wanted: &Description) -> anyhow::Result<Self> {
+    pub(crate) fn of(wanted: &Description) -> anyhow::Result<Self> {
         let layout = Self::unchecked(wanted);
         let layout = layout.context("it has no [cluster], so `init` has not written it")?;
         super::refuse(&layout.wanted.problems(&layout.cluster))?;
@@ -56,19 +56,19 @@ impl Layout {
     }
 
     /// Returns `None` if the description has no hosts.
-    pub fn unchecked(wanted: &Description) -> Option<Self> {
+    pub(crate) fn unchecked(wanted: &Description) -> Option<Self> {
         let mut wanted = wanted.clone();
         let cluster = wanted.cluster.take()?;
         Some(Self { wanted, cluster })
     }
 
-    pub fn parse(text: &str) -> anyhow::Result<Self> {
+    pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         Self::of(&file::parse(text).map_err(|it| anyhow!(list(&it)))?)
     }
 
     /// Returns true if `host` runs the follower of the backups. The host of a sentinel stays in
     /// its place when others are added or removed.
-    pub fn follows_backup(&self, host: &Host) -> bool {
+    pub(crate) fn follows_backup(&self, host: &Host) -> bool {
         let last = self.wanted.all_sentinels().last();
         self.cluster
             .backup
@@ -80,7 +80,11 @@ impl Layout {
     }
 
     /// Places all but the groups. `cluster` has no hosts yet.
-    pub fn new(cluster: Cluster, machines: &[Machine], pins_db0: bool) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        cluster: Cluster,
+        machines: &[Machine],
+        pins_db0: bool,
+    ) -> anyhow::Result<Self> {
         ensure!(
             machines.len() >= VOTERS,
             "name three hosts or more: with fewer, the loss of one would stop the cluster"
@@ -127,7 +131,7 @@ impl Layout {
     }
 
     /// Adds a host without a sentinel and etcd. It has a proxy if the other hosts of servers do.
-    pub fn add_host(&mut self, machine: &Machine) -> anyhow::Result<()> {
+    pub(crate) fn add_host(&mut self, machine: &Machine) -> anyhow::Result<()> {
         let has_proxy = self.server_hosts().iter().any(|it| it.has(Role::Proxy));
         self.push(
             machine,
@@ -178,7 +182,7 @@ impl Layout {
     }
 
     /// Returns the hosts that take servers: all, unless those of the sentinels have none.
-    pub fn server_hosts(&self) -> Vec<Host> {
+    pub(crate) fn server_hosts(&self) -> Vec<Host> {
         let (wanted, hosts) = (&self.wanted, &self.cluster.hosts);
         let is_voter = |host: &Host| wanted.sentinel_port(host).is_some();
         let is_separate = match wanted.groups.is_empty() {
@@ -190,7 +194,7 @@ impl Layout {
     }
 
     /// Adds groups. The hosts with the fewest servers get them, and the masters come first.
-    pub fn add_groups(&mut self, count: usize, replicas: usize) -> anyhow::Result<()> {
+    pub(crate) fn add_groups(&mut self, count: usize, replicas: usize) -> anyhow::Result<()> {
         let hosts = self.server_hosts();
         let first = self.wanted.groups.keys().last().map_or(1, |it| it + 1);
         let ids: Vec<u32> = (first..).take(count).collect();
@@ -271,12 +275,12 @@ impl Layout {
         free.min_by_key(|it| (shares_zone(it), wanted.server_ports(it).len()))
     }
 
-    pub fn pins_db0(&self) -> bool {
+    pub(crate) fn pins_db0(&self) -> bool {
         (self.wanted.pins.as_ref()).is_some_and(|it| it.contains_key(&0))
     }
 
     /// Sets `maxmemory` for this much data. The data of a store takes three quarters of it.
-    pub fn size_for(&mut self, data: ByteSize) {
+    pub(crate) fn size_for(&mut self, data: ByteSize) {
         let groups = if self.pins_db0() {
             1
         } else {
@@ -289,7 +293,7 @@ impl Layout {
     }
 
     /// Puts `machine` in the place of the host at `lost`, with its roles, ports and zone.
-    pub fn replace(&mut self, lost: Ipv4Addr, machine: &Machine) -> anyhow::Result<()> {
+    pub(crate) fn replace(&mut self, lost: Ipv4Addr, machine: &Machine) -> anyhow::Result<()> {
         let hosts = &mut self.cluster.hosts;
         let index = hosts.iter().position(|it| it.address == lost);
         let index = index.with_context(|| format!("no host has the address {lost}"))?;
@@ -316,7 +320,7 @@ impl Layout {
     }
 
     /// Returns a zone with so many sentinels that its loss stops the cluster.
-    pub fn critical_zone(&self) -> Option<&String> {
+    pub(crate) fn critical_zone(&self) -> Option<&String> {
         let hosts = self.cluster.hosts.iter();
         let voters = hosts.filter(|it| self.wanted.sentinel_port(it).is_some());
         let zones: Vec<&String> = voters.filter_map(|it| self.wanted.zone_of(it)).collect();

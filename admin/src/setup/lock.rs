@@ -20,7 +20,7 @@ const IDLE_MAX_SECONDS: u64 = 20;
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 
 /// Held until it is dropped.
-pub struct Lock {
+pub(crate) struct Lock {
     claim: Arc<Claim>,
     _renewal: AbortOnDropHandle<()>,
 }
@@ -34,7 +34,7 @@ struct Claim {
 
 impl Lock {
     /// Takes the lock of a command, and waits for another holder until `deadline`.
-    pub async fn take(
+    pub(super) async fn take(
         command: &str,
         (sentinels, password): (&[String], &str),
         deadline: Instant,
@@ -72,7 +72,7 @@ impl Lock {
     }
 
     /// Fails unless the lock is still held. A contender that is just trying is no loss.
-    pub async fn check(&self) -> anyhow::Result<()> {
+    pub(super) async fn check(&self) -> anyhow::Result<()> {
         for _ in 0..3 {
             if self.claim.check(false).await.is_ok() {
                 return Ok(());

@@ -33,7 +33,7 @@ alerting:
 
 scrape_configs:";
 
-pub fn store(folder: &Folder, content: &Content) -> anyhow::Result<()> {
+pub(crate) fn store(folder: &Folder, content: &Content) -> anyhow::Result<()> {
     let (path, name) = (folder.path.join("prometheus"), &content.layout.cluster.name);
     let created = fs::DirBuilder::new()
         .mode(0o700)

@@ -2,7 +2,7 @@
 
 mod back;
 mod copies;
-pub mod decide;
+pub(crate) mod decide;
 mod receipt;
 
 use std::time::Duration;
@@ -42,7 +42,7 @@ const INTERRUPTED: &str = "the command was interrupted";
 /// The value of `--output json`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Report {
+pub(crate) struct Report {
     pub restarted: Vec<String>,
     /// The units that are still outdated.
     pub outdated: Vec<String>,
@@ -59,7 +59,7 @@ struct Step<'a> {
     interruption: CancellationToken,
 }
 
-pub async fn run(command: &Restart, common: &Common) -> anyhow::Result<Answer> {
+pub(crate) async fn run(command: &Restart, common: &Common) -> anyhow::Result<Answer> {
     let _files = join::lock("restart")?;
     let mut step = Step::new(command, common).context(UNCHANGED)?;
     let mut report = Report::default();

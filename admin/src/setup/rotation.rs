@@ -1,6 +1,6 @@
 //! The rounds in which a password changes (docs/design/0059). Only [`cluster`] does I/O.
 
-pub mod cluster;
+pub(crate) mod cluster;
 #[cfg(test)]
 mod tests;
 
@@ -22,7 +22,7 @@ const CHOSEN_MIN: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Password {
+pub(crate) enum Password {
     Client,
     Server,
     Sentinel,
@@ -31,7 +31,7 @@ pub enum Password {
 
 /// The files beside that of a password, which has the value that processes send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// The ended values, one on each line. They prove that a bundle follows a host's passwords.
     Former,
     /// The old value in round 2.
@@ -43,7 +43,7 @@ pub enum Stage {
 /// What the folder remembers of a rotation, besides the files of the passwords.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// The passwords of this rotation, until the hosts have confirmed its last round.
     pub changing: BTreeSet<Password>,
     /// The hosts that were skipped in a round.
@@ -53,26 +53,26 @@ pub struct Progress {
 }
 
 impl Password {
-    pub const ALL: [Self; 4] = [Self::Client, Self::Server, Self::Sentinel, Self::Admin];
+    pub(crate) const ALL: [Self; 4] = [Self::Client, Self::Server, Self::Sentinel, Self::Admin];
 
-    pub const fn secret(self) -> Secret {
+    pub(crate) const fn secret(self) -> Secret {
         Secret::PASSWORDS[self as usize]
     }
 
-    pub const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         ["client", "server", "sentinel", "admin"][self as usize]
     }
 
     /// Returns true if others than our processes send it, so only the operator ends the old value.
-    pub const fn is_shared(self) -> bool {
+    pub(crate) const fn is_shared(self) -> bool {
         matches!(self, Self::Client | Self::Admin)
     }
 }
 
 impl Stage {
-    pub const ALL: [Self; 3] = [Self::Former, Self::Previous, Self::Next];
+    pub(crate) const ALL: [Self; 3] = [Self::Former, Self::Previous, Self::Next];
 
-    pub const fn file_name(self, password: Password) -> &'static str {
+    pub(crate) const fn file_name(self, password: Password) -> &'static str {
         macro_rules! names {
             ($($name:literal),+) => {[$([
                 concat!($name, "-password.former"),
@@ -86,7 +86,7 @@ impl Stage {
 
 impl Progress {
     /// Adds what the cluster has stored.
-    pub fn adopt(&mut self, stored: &Rotation, cluster: &Cluster) {
+    pub(crate) fn adopt(&mut self, stored: &Rotation, cluster: &Cluster) {
         let is_changing = |it: &Password| stored.changing.iter().any(|name| name == it.as_str());
         self.changing
             .extend(Password::ALL.into_iter().filter(is_changing));
@@ -95,53 +95,53 @@ impl Progress {
         self.missed_by.extend(hosts.map(|it| it.address));
     }
 
-    pub fn needs_receipts(&self) -> bool {
+    pub(crate) fn needs_receipts(&self) -> bool {
         !self.changing.is_empty() || !self.missed_by.is_empty()
     }
 
-    pub fn needs_receipt_of(&self, host: &Host) -> bool {
+    pub(crate) fn needs_receipt_of(&self, host: &Host) -> bool {
         !self.changing.is_empty() || self.missed_by.contains(&host.address)
     }
 }
 
 /// Returns the word by which a host confirms that it runs with the passwords of a revision.
-pub fn receipt(revision: &Revision, host: Ipv4Addr) -> String {
+pub(crate) fn receipt(revision: &Revision, host: Ipv4Addr) -> String {
     let text = format!("receipt\n{}\n{host}", revision.content);
     format!("{:.8}", digest(text.as_bytes()))
 }
 
 impl Secrets {
-    pub fn stage(&self, password: Password, stage: Stage) -> Option<&str> {
+    pub(crate) fn stage(&self, password: Password, stage: Stage) -> Option<&str> {
         self.get(Secret::Rotated(password, stage))
     }
 
     /// Returns the value that ports accept beside the one that processes send.
-    pub fn second(&self, password: Password) -> Option<&str> {
+    pub(crate) fn second(&self, password: Password) -> Option<&str> {
         (self.stage(password, Stage::Next)).or(self.stage(password, Stage::Previous))
     }
 
-    pub fn accepted(&self, password: Password) -> impl Iterator<Item = &str> {
+    pub(crate) fn accepted(&self, password: Password) -> impl Iterator<Item = &str> {
         (self.get(password.secret()).into_iter()).chain(self.second(password))
     }
 
     /// Iterates over the ended values, the newest first.
-    pub fn former(&self, password: Password) -> impl Iterator<Item = &str> {
+    pub(crate) fn former(&self, password: Password) -> impl Iterator<Item = &str> {
         let text = self.stage(password, Stage::Former).unwrap_or_default();
         text.lines().filter(|it| !it.is_empty())
     }
 
     /// Iterates over all values that a host of this cluster may have.
-    pub fn known(&self, password: Password) -> impl Iterator<Item = &str> {
+    pub(crate) fn known(&self, password: Password) -> impl Iterator<Item = &str> {
         self.accepted(password).chain(self.former(password))
     }
 
-    pub fn has_rotated(&self) -> bool {
+    pub(crate) fn has_rotated(&self) -> bool {
         Secret::rotated().any(|it| self.get(it).is_some())
     }
 
     /// Iterates over the files of the passwords, with `None` for those to delete. An interruption
     /// between two of them leaves the earlier round or this one, once [`Self::tidy`] has run.
-    pub fn writes(&self) -> impl Iterator<Item = (Secret, Option<&str>)> {
+    pub(super) fn writes(&self) -> impl Iterator<Item = (Secret, Option<&str>)> {
         let all = Secret::rotated().chain(Secret::PASSWORDS);
         let written = all.filter_map(|it| Some((it, Some(self.get(it)?))));
         let deleted = Secret::rotated().filter(|it| self.get(*it).is_none());
@@ -149,7 +149,7 @@ impl Secrets {
     }
 
     /// Drops what an interrupted step has left, and refuses files that belong to no round.
-    pub fn tidy(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn tidy(&mut self) -> anyhow::Result<()> {
         for password in Password::ALL {
             let is_used = |stage| self.stage(password, stage) == self.get(password.secret());
             let is_ended =
@@ -174,7 +174,7 @@ impl Secrets {
     }
 
     /// Refuses a new password of the operator's choice that is easy to guess, or opens other ports.
-    pub fn check_chosen(&self) -> anyhow::Result<()> {
+    pub(crate) fn check_chosen(&self) -> anyhow::Result<()> {
         for password in Password::ALL {
             let Some(next) = self.stage(password, Stage::Next) else {
                 continue;
@@ -346,7 +346,7 @@ impl Content {
     }
 
     /// Returns what the dashboards must know.
-    pub fn rotation(&self) -> Rotation {
+    pub(crate) fn rotation(&self) -> Rotation {
         let (progress, cluster) = (&self.state.rotation, &self.layout.cluster);
         let unfinished = self.unfinished();
         let sent = Password::ALL

@@ -22,13 +22,13 @@ use crate::command::Common;
 use crate::dashboard::Dashboard;
 
 /// How long a process may take to answer.
-pub const ANSWER_MAX: Duration = Duration::from_secs(3);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 /// The longest wait for a dashboard that accepts connections, but hangs.
 const READ_MAX: Duration = Duration::from_secs(15);
 
 /// What a leading dashboard knows.
-pub struct Running {
+pub(crate) struct Running {
     pub description: Option<Box<StoredDescription>>,
     pub state: State,
     /// The servers, spares and sentinels of the records. `None` if those may be incomplete.
@@ -36,7 +36,7 @@ pub struct Running {
 }
 
 impl Running {
-    pub async fn read(dashboard: &Dashboard) -> anyhow::Result<Self> {
+    pub(crate) async fn read(dashboard: &Dashboard) -> anyhow::Result<Self> {
         dashboard.check_releases().await?;
         let description = dashboard.description().await?;
         let stats = dashboard.fresh_stats().await?;
@@ -56,7 +56,7 @@ impl Running {
     }
 
     /// Finds a dashboard of `cluster`, and reads from it. The TLS policy must be set.
-    pub async fn ask(
+    pub(crate) async fn ask(
         cluster: &Cluster,
         password: &str,
         common: &Common,
@@ -70,7 +70,7 @@ impl Running {
     }
 }
 
-pub async fn connect(
+pub(crate) async fn connect(
     cluster: &Cluster,
     password: &str,
     common: &Common,
@@ -83,13 +83,16 @@ pub async fn connect(
     Ok(dashboard)
 }
 
-pub async fn accepts_connections(addr: &str) -> bool {
+pub(crate) async fn accepts_connections(addr: &str) -> bool {
     let connected = tokio::time::timeout(ANSWER_MAX, TcpStream::connect(addr)).await;
     connected.is_ok_and(|it| it.is_ok())
 }
 
 /// Returns the address of one of a host's processes that accepts connections.
-pub async fn answering_port(content: &Content, host: &Host) -> anyhow::Result<Option<String>> {
+pub(crate) async fn answering_port(
+    content: &Content,
+    host: &Host,
+) -> anyhow::Result<Option<String>> {
     let units = files::render(&content.layout, host, &content.secrets)?.units;
     let ports = units.iter().flat_map(|it| &it.ports);
     let addrs = Vec::from_iter(ports.map(|it| host.addr(*it)));
@@ -102,7 +105,7 @@ pub async fn answering_port(content: &Content, host: &Host) -> anyhow::Result<Op
 }
 
 /// Makes this process use TLS, with a file that has its key and its certificate.
-pub fn use_tls(ca: PathBuf, identity: PathBuf) -> anyhow::Result<()> {
+pub(crate) fn use_tls(ca: PathBuf, identity: PathBuf) -> anyhow::Result<()> {
     let options = Options {
         redis: Mode::On,
         http: Mode::On,
@@ -115,7 +118,7 @@ pub fn use_tls(ca: PathBuf, identity: PathBuf) -> anyhow::Result<()> {
 }
 
 /// Returns a client of these members of etcd.
-pub fn etcd(servers: &[String], ca: &Path, identity: &Path) -> anyhow::Result<Etcd> {
+pub(crate) fn etcd(servers: &[String], ca: &Path, identity: &Path) -> anyhow::Result<Etcd> {
     let (ca, identity) = (ca.display().to_string(), identity.display().to_string());
     let opened = Etcd::open(&etcd_address(servers, &ca, &identity), None, SESSION);
     opened.context("cannot use the certificate for etcd")

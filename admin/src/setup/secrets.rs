@@ -11,12 +11,12 @@ use super::rotation::{Password, Stage};
 use crate::apply::cluster::{Backup, Host, Role};
 
 /// The folder of a host's passwords.
-pub const PASSWORDS: &str = "/etc/codis/secrets";
-pub const PASSWORD_BYTES: usize = 24;
+pub(crate) const PASSWORDS: &str = "/etc/codis/secrets";
+pub(crate) const PASSWORD_BYTES: usize = 24;
 
 /// One file of a folder or a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Secret {
+pub(crate) enum Secret {
     Client,
     Server,
     Sentinel,
@@ -43,11 +43,11 @@ pub enum Secret {
 
 /// Their contents.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secrets(pub BTreeMap<Secret, String>);
+pub(crate) struct Secrets(pub BTreeMap<Secret, String>);
 
 /// The files of one CA.
 #[derive(Clone, Copy, Debug)]
-pub struct Authority {
+pub(crate) struct Authority {
     pub certificates: Secret,
     pub key: Secret,
     pub identity: Secret,
@@ -56,14 +56,14 @@ pub struct Authority {
 }
 
 /// No finding warns before these certificates expire.
-pub const ETCD: Authority = Authority {
+pub(crate) const ETCD: Authority = Authority {
     certificates: Secret::EtcdCa,
     key: Secret::EtcdCaKey,
     identity: Secret::EtcdIdentity,
     days: 3650,
 };
 /// Some browsers refuse a certificate of more than 825 days.
-pub const TLS: Authority = Authority {
+pub(crate) const TLS: Authority = Authority {
     certificates: Secret::TlsCa,
     key: Secret::TlsCaKey,
     identity: Secret::TlsIdentity,
@@ -71,9 +71,10 @@ pub const TLS: Authority = Authority {
 };
 
 impl Secret {
-    pub const PASSWORDS: [Self; 4] = [Self::Client, Self::Server, Self::Sentinel, Self::Admin];
+    pub(crate) const PASSWORDS: [Self; 4] =
+        [Self::Client, Self::Server, Self::Sentinel, Self::Admin];
     /// The files that an operator adds to the folder.
-    pub const EXTRAS: [Self; 4] = [Self::Users, Self::WebUsers, Self::Alerts, Self::Bucket];
+    pub(crate) const EXTRAS: [Self; 4] = [Self::Users, Self::WebUsers, Self::Alerts, Self::Bucket];
     const UNROTATED: [Self; 15] = [
         Self::Client,
         Self::Server,
@@ -92,21 +93,21 @@ impl Secret {
         Self::Bucket,
     ];
 
-    pub fn all() -> impl Iterator<Item = Self> {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
         Self::UNROTATED.into_iter().chain(Self::rotated())
     }
 
-    pub fn rotated() -> impl Iterator<Item = Self> {
+    pub(crate) fn rotated() -> impl Iterator<Item = Self> {
         let stages = |password| Stage::ALL.map(|stage| Self::Rotated(password, stage));
         Password::ALL.into_iter().flat_map(stages)
     }
 
     /// Iterates over all files with values of the four passwords.
-    pub fn of_passwords() -> impl Iterator<Item = Self> {
+    pub(crate) fn of_passwords() -> impl Iterator<Item = Self> {
         Self::PASSWORDS.into_iter().chain(Self::rotated())
     }
 
-    pub const fn file_name(self) -> &'static str {
+    pub(crate) const fn file_name(self) -> &'static str {
         match self {
             Self::Client => "client-password",
             Self::Server => "server-password",
@@ -128,7 +129,7 @@ impl Secret {
     }
 
     /// Returns its path on a host that has it.
-    pub fn on_host(self) -> String {
+    pub(crate) fn on_host(self) -> String {
         match self {
             Self::EtcdCa => "/etc/codis-coordinator/ca.pem".to_owned(),
             Self::EtcdIdentity => "/etc/codis-coordinator/host.pem".to_owned(),
@@ -141,7 +142,7 @@ impl Secret {
     }
 
     /// Returns true if a process of `host` needs it.
-    pub fn is_for(self, host: &Host, layout: &Layout) -> bool {
+    pub(crate) fn is_for(self, host: &Host, layout: &Layout) -> bool {
         let (wanted, follows) = (&layout.wanted, layout.follows_backup(host));
         let is_operated = host.has(Role::Proxy) || host.has(Role::Dashboard) || follows;
         let has_sentinel = wanted.sentinel_port(host).is_some();
@@ -162,14 +163,14 @@ impl Secret {
 
 impl Secrets {
     /// Creates the passwords.
-    pub fn generate() -> anyhow::Result<Self> {
+    pub(crate) fn generate() -> anyhow::Result<Self> {
         let password = |secret| Ok((secret, random(PASSWORD_BYTES)?));
         let passwords = Secret::PASSWORDS.into_iter().map(password);
         passwords.collect::<anyhow::Result<_>>().map(Self)
     }
 
     /// Adds the text of a file, without the line break that an editor may have changed.
-    pub fn insert(&mut self, secret: Secret, text: &str) -> anyhow::Result<()> {
+    pub(super) fn insert(&mut self, secret: Secret, text: &str) -> anyhow::Result<()> {
         let text = normalized(text);
         let is_plain = |c: char| c.is_ascii_graphic() && !"\"'\\".contains(c);
         ensure!(!text.is_empty(), "the file is empty");
@@ -183,18 +184,18 @@ impl Secrets {
         Ok(())
     }
 
-    pub fn get(&self, secret: Secret) -> Option<&str> {
+    pub(super) fn get(&self, secret: Secret) -> Option<&str> {
         self.0.get(&secret).map(String::as_str)
     }
 
     /// Returns a digest that allows no guessing of the passwords in `text`. Each host has its key.
-    pub fn digest(&self, text: &str) -> anyhow::Result<String> {
+    pub(super) fn digest(&self, text: &str) -> anyhow::Result<String> {
         let key = self.require(Secret::Sentinel)?.as_bytes();
         let mac = hmac::Hmac::<sha2::Sha256>::new_from_slice(key)?.chain_update(text);
         Ok(hex::encode(mac.finalize().into_bytes()))
     }
 
-    pub fn require(&self, secret: Secret) -> anyhow::Result<&str> {
+    pub(crate) fn require(&self, secret: Secret) -> anyhow::Result<&str> {
         let name = secret.file_name();
         self.get(secret)
             .with_context(|| format!("{name} is missing"))
@@ -209,7 +210,7 @@ impl fmt::Debug for Secrets {
 }
 
 /// Returns the text of a file without what an editor may have changed.
-pub fn normalized(text: &str) -> String {
+pub(crate) fn normalized(text: &str) -> String {
     text.replace("\r\n", "\n")
         .replace('\r', "\n")
         .trim()
@@ -217,13 +218,13 @@ pub fn normalized(text: &str) -> String {
 }
 
 /// Returns random bytes in hexadecimal.
-pub fn random(count: usize) -> anyhow::Result<String> {
+pub(crate) fn random(count: usize) -> anyhow::Result<String> {
     let mut bytes = vec![0; count];
     getrandom::fill(&mut bytes).map_err(|it| anyhow!("no random numbers: {it}"))?;
     Ok(hex::encode(bytes))
 }
 
 /// Returns the SHA-256 of `bytes` in hexadecimal.
-pub fn digest(bytes: &[u8]) -> String {
+pub(crate) fn digest(bytes: &[u8]) -> String {
     hex::encode(<sha2::Sha256 as sha2::Digest>::digest(bytes))
 }

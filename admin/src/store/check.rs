@@ -9,10 +9,10 @@ use serde_json::Value;
 use super::dump::{self, Dump};
 
 /// The highest group id.
-pub const GROUP_MAX: u32 = 9999;
+pub(crate) const GROUP_MAX: u32 = 9999;
 
 /// Reports records without an id or token. They would decode as slot 0 or group 0.
-pub fn nameless(dump: &Value) -> Vec<String> {
+pub(crate) fn nameless(dump: &Value) -> Vec<String> {
     let mut problems = Vec::new();
     for (list, key) in [("slots", "id"), ("group", "id"), ("proxy", "token")] {
         let records = dump.get(list).and_then(Value::as_array);
@@ -26,7 +26,7 @@ pub fn nameless(dump: &Value) -> Vec<String> {
 }
 
 /// Returns all problems that prevent a restore.
-pub fn problems(dump: &Dump) -> Vec<String> {
+pub(crate) fn problems(dump: &Dump) -> Vec<String> {
     let mut problems = Vec::new();
     if dump.ha.contains_key(dump::EDIT) {
         problems.push("it contains an unfinished edit (`ha.edit`)".to_owned());

@@ -16,7 +16,7 @@ use super::{check, file};
 use crate::output::Answer;
 
 /// Prints the converted dump.
-pub fn run(file: &str) -> anyhow::Result<Answer> {
+pub(crate) fn run(file: &str) -> anyhow::Result<Answer> {
     let text = file::read(file)?;
     let tree: Value = serde_json::from_str(&text).with_context(|| format!("{file} is not JSON"))?;
     let (dump, notes) = convert(&tree).context("convert config failed")?;

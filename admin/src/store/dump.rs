@@ -19,12 +19,12 @@ const READINGS_MAX: usize = 10;
 /// The delay between two reads that differ.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The record below `ha/` of an edit that is too large for one commit.
-pub const EDIT: &str = "edit";
+pub(crate) const EDIT: &str = "edit";
 
 /// A dump.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Dump {
+pub(crate) struct Dump {
     /// All 1024 in a dump of a product; a converted one has those that have a group.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub slots: Vec<SlotMapping>,
@@ -43,7 +43,7 @@ pub struct Dump {
 }
 
 /// Prints the records of a product.
-pub async fn run(records: &Records, product: &str) -> anyhow::Result<Answer> {
+pub(crate) async fn run(records: &Records, product: &str) -> anyhow::Result<Answer> {
     paths::check_product_name(product)?;
     let (mut dump, is_steady) = read_steadily(records, product).await?;
     if dump.ha.contains_key(EDIT) {
@@ -82,7 +82,7 @@ async fn read_steadily(records: &Records, product: &str) -> anyhow::Result<(Dump
 }
 
 /// Reads everything once.
-pub async fn read(records: &Records, product: &str) -> anyhow::Result<Dump> {
+pub(crate) async fn read(records: &Records, product: &str) -> anyhow::Result<Dump> {
     let mut dump = Dump {
         slots: values(records.read_dir(&paths::slots(product)).await?),
         group: values(records.read_dir(&paths::groups(product)).await?),
@@ -96,7 +96,10 @@ pub async fn read(records: &Records, product: &str) -> anyhow::Result<Dump> {
 }
 
 /// The records below `ha/` by name, without the mark of a restore.
-pub async fn ha(records: &Records, product: &str) -> anyhow::Result<BTreeMap<String, Value>> {
+pub(crate) async fn ha(
+    records: &Records,
+    product: &str,
+) -> anyhow::Result<BTreeMap<String, Value>> {
     let found: Vec<(String, Value)> = records.read_dir(&paths::ha_groups(product)).await?;
     let named = found.into_iter().map(|(path, value)| {
         let name = path.rsplit('/').next().unwrap_or_default().to_owned();

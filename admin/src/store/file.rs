@@ -4,7 +4,7 @@ use anyhow::Context;
 use codis_runtime::config::{TEXT_MAX, Text, read_text};
 
 /// Reads a text file in any supported encoding.
-pub fn read(file: &str) -> anyhow::Result<String> {
+pub(crate) fn read(file: &str) -> anyhow::Result<String> {
     if file != "-" {
         return read_text(file).with_context(|| file.to_owned());
     }

@@ -17,7 +17,7 @@ const ROOT: &str = "/zk/codis";
 const DEPTH_MAX: usize = 16;
 
 /// Prints the tree of a product.
-pub async fn run(records: &Records, product: &str) -> anyhow::Result<Answer> {
+pub(crate) async fn run(records: &Records, product: &str) -> anyhow::Result<Answer> {
     paths::check_product_name(product)?;
     let bar = Bar::new("nodes read", 0);
     let tree = read(records, format!("{ROOT}/db_{product}"), DEPTH_MAX, &bar).await?;

@@ -10,14 +10,14 @@ use super::dump::Dump;
 use super::records::Change;
 
 /// The record below `ha/` that counts the terms of leaders.
-pub const LEADER: &str = "leader";
+pub(crate) const LEADER: &str = "leader";
 /// How far the restored term is ahead of the dumped one. It must exceed every term since the dump,
 /// because a proxy rejects requests with a lower term than it has seen.
 const TERM_AHEAD: u64 = 1000;
 
 /// The records that the product already has, which matter only after an interrupted restore.
 #[derive(Debug, Default)]
-pub struct ExistingRecords {
+pub(crate) struct ExistingRecords {
     /// The paths of all records, except the mark of the restore.
     pub paths: BTreeSet<String>,
     /// The record that counts the terms of leaders.
@@ -25,13 +25,13 @@ pub struct ExistingRecords {
 }
 
 /// The path of a record below `ha/`.
-pub fn ha_path(product: &str, name: &str) -> String {
+pub(crate) fn ha_path(product: &str, name: &str) -> String {
     format!("{}/{name}", paths::ha_groups(product))
 }
 
 /// Returns writes for all records of the dump, and deletions for existing records that it lacks.
 /// With `is_fresh`, no group or proxy may exist yet.
-pub fn changes(
+pub(crate) fn changes(
     product: &str,
     dump: &Dump,
     existing: &ExistingRecords,

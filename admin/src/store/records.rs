@@ -6,13 +6,13 @@ use codis_core::json;
 use serde::de::DeserializeOwned;
 
 /// A coordinator, with optional logging.
-pub struct Records {
+pub(crate) struct Records {
     store: Shared,
     verbose: bool,
 }
 
 /// One record to write or delete.
-pub struct Change {
+pub(crate) struct Change {
     /// The full path of the record.
     pub path: String,
     /// Whether the record must not exist yet.
@@ -23,18 +23,18 @@ pub struct Change {
 
 impl Records {
     /// Wraps `store`; `verbose` logs each access to stderr.
-    pub const fn new(store: Shared, verbose: bool) -> Self {
+    pub(super) const fn new(store: Shared, verbose: bool) -> Self {
         Self { store, verbose }
     }
 
     /// The full paths of the children of a directory, sorted.
-    pub async fn list(&self, path: &str) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn list(&self, path: &str) -> anyhow::Result<Vec<String>> {
         self.log("list", path);
         Ok(self.store.list(path).await?)
     }
 
     /// Like [`Self::list`], but returns no children for a record.
-    pub async fn children(&self, path: &str) -> anyhow::Result<Vec<String>> {
+    pub(crate) async fn children(&self, path: &str) -> anyhow::Result<Vec<String>> {
         self.log("list", path);
         match self.store.list(path).await {
             Err(codis_coordinator::Error::Kind { .. }) => Ok(Vec::new()),
@@ -43,19 +43,19 @@ impl Records {
     }
 
     /// The bytes of a record.
-    pub async fn bytes(&self, path: &str) -> anyhow::Result<Option<Vec<u8>>> {
+    pub(super) async fn bytes(&self, path: &str) -> anyhow::Result<Option<Vec<u8>>> {
         self.log("read", path);
         Ok(self.store.read(path).await?)
     }
 
     /// A record.
-    pub async fn read<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Option<T>> {
+    pub(super) async fn read<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Option<T>> {
         let text = self.bytes(path).await?;
         text.map(|text| decode(path, &text)).transpose()
     }
 
     /// The children of a directory that hold a record: full path and record.
-    pub async fn read_dir<T: DeserializeOwned>(
+    pub(super) async fn read_dir<T: DeserializeOwned>(
         &self,
         dir: &str,
     ) -> anyhow::Result<Vec<(String, T)>> {
@@ -69,13 +69,13 @@ impl Records {
     }
 
     /// Removes a record; a missing one is not an error.
-    pub async fn delete(&self, path: &str) -> anyhow::Result<()> {
+    pub(super) async fn delete(&self, path: &str) -> anyhow::Result<()> {
         self.log("delete", path);
         Ok(self.store.delete(path).await?)
     }
 
     /// Writes one record, or deletes it for `None`, if it holds what is expected.
-    pub async fn write_if(
+    pub(crate) async fn write_if(
         &self,
         path: &str,
         expected: Expected<'_>,
@@ -86,7 +86,11 @@ impl Records {
     }
 
     /// Applies all changes atomically, if the guard record has its value.
-    pub async fn commit(&self, changes: &[Change], guard: (&str, &[u8])) -> anyhow::Result<()> {
+    pub(crate) async fn commit(
+        &self,
+        changes: &[Change],
+        guard: (&str, &[u8]),
+    ) -> anyhow::Result<()> {
         for change in changes {
             self.log("write", &change.path);
         }
@@ -114,7 +118,7 @@ impl Records {
 }
 
 /// Splits changes into pieces that each fit one commit.
-pub fn pieces(changes: &[Change]) -> impl Iterator<Item = &[Change]> {
+pub(crate) fn pieces(changes: &[Change]) -> impl Iterator<Item = &[Change]> {
     let mut rest = changes;
     std::iter::from_fn(move || {
         let mut bytes = 0;

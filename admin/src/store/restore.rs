@@ -26,7 +26,7 @@ use crate::progress::Bar;
 use crate::verbose_client::VerboseClient;
 
 /// The name of the mark below `ha/`.
-pub const MARK: &str = "restore";
+pub(crate) const MARK: &str = "restore";
 /// The timeout for checking whether the product's dashboard is running.
 const DASHBOARD_MAX: Duration = Duration::from_secs(3);
 /// The maximum number of problems that an error lists.
@@ -48,7 +48,7 @@ struct Who {
 }
 
 /// Shows what would be restored, and with `--confirm` restores it.
-pub async fn run(
+pub(crate) async fn run(
     client: &VerboseClient,
     records: &Records,
     options: &command::Restore,

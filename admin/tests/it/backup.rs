@@ -1,7 +1,7 @@
 //! Backups of real products, in folders and in S3.
 
 mod clock;
-pub mod faults;
+pub(crate) mod faults;
 mod following;
 mod gateway;
 mod hazards;

@@ -8,7 +8,7 @@ mod pinned;
 mod reshardings;
 mod safety;
 mod slips;
-pub mod versions;
+pub(crate) mod versions;
 
 use codis_bed::import::{SILENT, fill, two_groups};
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};

@@ -11,12 +11,12 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 /// The product that it serves.
-pub const PRODUCT: &str = "demo";
+pub(crate) const PRODUCT: &str = "demo";
 
 type Answers = dyn Fn(&str) -> Option<(u16, String)> + Send + Sync;
 
 /// The dashboard.
-pub struct MockDashboard {
+pub(crate) struct MockDashboard {
     pub addr: String,
     asked: Arc<Mutex<Vec<String>>>,
 }
@@ -24,7 +24,7 @@ pub struct MockDashboard {
 impl MockDashboard {
     /// A dashboard that answers requests (`PUT /api/...`, with `X` for the secret) by `answers`,
     /// and by `"OK"` where that has no answer.
-    pub async fn start(
+    pub(crate) async fn start(
         answers: impl Fn(&str) -> Option<(u16, String)> + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -38,20 +38,20 @@ impl MockDashboard {
     }
 
     /// One that says OK to everything.
-    pub async fn content() -> Self {
+    pub(crate) async fn content() -> Self {
         Self::start(|_| None).await
     }
 
     /// The changes that it was asked for since the last time, as method, path and query, and then
     /// the body if there was one.
-    pub fn changes(&self) -> Vec<String> {
+    pub(crate) fn changes(&self) -> Vec<String> {
         let mut asked = std::mem::take(&mut *self.asked.lock().unwrap());
         asked.retain(|line| line.starts_with("PUT"));
         asked
     }
 
     /// The option that names it.
-    pub fn option(&self) -> String {
+    pub(crate) fn option(&self) -> String {
         format!("--dashboard={}", self.addr)
     }
 }
@@ -88,6 +88,6 @@ fn usual(asked: &str) -> String {
 }
 
 /// An error as a dashboard writes it.
-pub fn error(cause: &str) -> (u16, String) {
+pub(crate) fn error(cause: &str) -> (u16, String) {
     (800, json!({ "Cause": cause, "Stack": null }).to_string())
 }

@@ -6,13 +6,13 @@ use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use codis_bed::need;
 use codis_bed::product::Dashboard;
 
-pub struct Terminal {
+pub(crate) struct Terminal {
     child: Child,
     output: Bytes<BufReader<ChildStdout>>,
 }
 
 impl Terminal {
-    pub fn run(board: &Dashboard, options: &str) -> Self {
+    pub(crate) fn run(board: &Dashboard, options: &str) -> Self {
         let addr = &board.addr;
         let command = format!("stty cols 80 rows 24; \"$ADMIN\" --dashboard={addr} {options}");
         let mut child = Command::new(need::program("script"))
@@ -29,7 +29,7 @@ impl Terminal {
     }
 
     /// Reads up to the end of a text. A progress bar ends no line.
-    pub fn prints(&mut self, text: &str) {
+    pub(crate) fn prints(&mut self, text: &str) {
         let mut printed = Vec::new();
         while !printed.ends_with(text.as_bytes()) {
             let Some(byte) = self.output.next() else {
@@ -40,17 +40,17 @@ impl Terminal {
     }
 
     /// Waits for the end of the tool, and returns the rest of its output.
-    pub fn finish(&mut self) -> (ExitStatus, String) {
+    pub(crate) fn finish(&mut self) -> (ExitStatus, String) {
         let rest: Vec<u8> = self.output.by_ref().map(Result::unwrap).collect();
         let rest = String::from_utf8_lossy(&rest).into_owned();
         (self.child.wait().unwrap(), rest)
     }
 
-    pub fn enter(&mut self) {
+    pub(crate) fn enter(&mut self) {
         self.press(b"\n");
     }
 
-    pub fn press(&mut self, keys: &[u8]) {
+    pub(crate) fn press(&mut self, keys: &[u8]) {
         self.child.stdin.as_mut().unwrap().write_all(keys).unwrap();
     }
 }

@@ -26,7 +26,7 @@ pub mod plain;
 pub mod process;
 pub mod product;
 pub mod redis;
-pub mod remote;
+mod remote;
 pub mod repeat;
 pub mod seeds;
 pub mod shared;

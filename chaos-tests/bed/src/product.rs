@@ -11,7 +11,8 @@ mod standard;
 mod variants;
 
 pub use crate::http::{Answer, call, call_with, figure};
-pub use crate::process::{Probe, Process, Spec, free_port, neighbour, peer};
+pub(crate) use crate::process::Probe;
+pub use crate::process::{Process, Spec, free_port, neighbour, peer};
 pub use crate::redis::call as redis_call;
 pub use crate::remote::{Hang, Remote};
 pub use crate::wait::{until, until_within};

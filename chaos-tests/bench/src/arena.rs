@@ -28,7 +28,7 @@ const PRELOAD_BATCH: u32 = 500;
 
 /// The running servers of a benchmark.
 #[derive(Debug)]
-pub struct Arena {
+pub(crate) struct Arena {
     programs: Programs,
     dir: PathBuf,
     host: String,
@@ -42,7 +42,7 @@ pub struct Arena {
 /// A running contender.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug)]
-pub struct Entrant {
+pub(crate) struct Entrant {
     pub contender: Contender,
     pub endpoint: Endpoint,
     /// The processes of the servers behind it.
@@ -54,7 +54,12 @@ pub struct Entrant {
 
 impl Entrant {
     /// Returns a contender that uses the proxy `pid` of a running cluster.
-    pub fn of_cluster(contender: Contender, addr: SocketAddr, pid: u32, servers: Vec<u32>) -> Self {
+    pub(crate) fn of_cluster(
+        contender: Contender,
+        addr: SocketAddr,
+        pid: u32,
+        servers: Vec<u32>,
+    ) -> Self {
         Self {
             contender,
             endpoint: addr.into(),
@@ -65,12 +70,12 @@ impl Entrant {
     }
 
     /// The process; a direct server has none.
-    pub const fn pid(&self) -> Option<u32> {
+    pub(crate) const fn pid(&self) -> Option<u32> {
         self.pid
     }
 
     /// The last lines of its log.
-    pub fn log_tail(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         let process = self.process.as_ref();
         process.map_or_else(String::new, |process| process.log_tail(10))
     }
@@ -87,7 +92,7 @@ impl Arena {
     ///
     /// # Errors
     /// A server does not come up.
-    pub async fn up(programs: Programs, dir: &Path, works: &[Work]) -> anyhow::Result<Self> {
+    pub(crate) async fn up(programs: Programs, dir: &Path, works: &[Work]) -> anyhow::Result<Self> {
         let mut arena = Self {
             programs,
             dir: dir.to_owned(),
@@ -120,12 +125,12 @@ impl Arena {
     }
 
     /// Stops the loads of this run.
-    pub const fn stop(&self) -> &Stop {
+    pub(crate) const fn stop(&self) -> &Stop {
         &self.stop
     }
 
     /// The directory of its files.
-    pub fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
@@ -137,7 +142,7 @@ impl Arena {
     ///
     /// # Errors
     /// The contender does not start.
-    pub async fn enter(&self, contender: Contender, work: &Work) -> anyhow::Result<Entrant> {
+    pub(crate) async fn enter(&self, contender: Contender, work: &Work) -> anyhow::Result<Entrant> {
         let place = Contender::ALL.iter().position(|one| *one == contender);
         let port = CONTENDER_PORT + 10 * place.unwrap_or(Contender::ALL.len()) as u16;
         let addr = Addr::new(self.host.as_str(), port);
@@ -209,12 +214,12 @@ async fn answers(process: &mut Process, addr: &Addr, words: &[&str]) -> anyhow::
     }
 }
 
-pub fn socket_addr(addr: &Addr) -> anyhow::Result<SocketAddr> {
+pub(crate) fn socket_addr(addr: &Addr) -> anyhow::Result<SocketAddr> {
     addr.to_string().parse().with_context(|| addr.to_string())
 }
 
 /// Writes every key of `work` into one server, or through a proxy.
-pub fn preload(server: SocketAddr, work: &Work) -> anyhow::Result<()> {
+pub(crate) fn preload(server: SocketAddr, work: &Work) -> anyhow::Result<()> {
     const REPLY: &[u8] = b"+OK\r\n";
     let set = Script::new(Work {
         command: Command::Set,

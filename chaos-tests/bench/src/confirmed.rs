@@ -29,7 +29,7 @@ const OTHER_PROGRAMS: [&str; 4] = [
 /// Starts the cluster of `make up` below `dir`, with `proxy_read_ack` and all keys of `work`. Its
 /// proxies are `proxy`, and the other programs are those beside this one. All `contenders` use the
 /// first proxy.
-pub async fn enter(
+pub(crate) async fn enter(
     proxy: &Path,
     dir: &Path,
     work: &Work,

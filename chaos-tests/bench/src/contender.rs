@@ -123,17 +123,17 @@ impl Contender {
     }
 
     /// Whether it has more than one worker thread.
-    pub const fn has_many_workers(self) -> bool {
+    pub(crate) const fn has_many_workers(self) -> bool {
         matches!(self, Self::Ours(2..) | Self::Baseline(2..))
     }
 
     /// Returns true if its clients use TLS. Its connections to servers never do.
-    pub const fn has_tls(self) -> bool {
+    pub(crate) const fn has_tls(self) -> bool {
         matches!(self, Self::OursTls | Self::HaproxyTls)
     }
 
     /// Returns true if it needs a whole cluster.
-    pub const fn is_confirmed(self) -> bool {
+    pub(crate) const fn is_confirmed(self) -> bool {
         matches!(self, Self::ConfirmedGet | Self::ConfirmedSet)
     }
 

@@ -40,7 +40,7 @@ impl Figure {
     }
 
     /// Returns the figure of the per-round ratios, which cancels out a slowdown of a whole round.
-    pub fn of_ratios(upper: &[f64], lower: &[f64]) -> Option<Self> {
+    pub(crate) fn of_ratios(upper: &[f64], lower: &[f64]) -> Option<Self> {
         Self::of(upper.iter().zip(lower).map(|(upper, lower)| upper / lower))
     }
 }

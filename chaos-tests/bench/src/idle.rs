@@ -56,7 +56,7 @@ pub struct Idle {
 
 /// A target for the idle connections of our proxy, and its result.
 #[derive(Clone, Debug, Serialize)]
-pub struct Verdict {
+pub(crate) struct Verdict {
     /// The target, as text.
     pub target: String,
     /// What was found, in the unit of the target.
@@ -67,7 +67,7 @@ pub struct Verdict {
 
 impl Idle {
     /// Checks the targets, which apply only to our proxy.
-    pub fn verdicts(&self) -> Vec<Verdict> {
+    pub(crate) fn verdicts(&self) -> Vec<Verdict> {
         if self.contender != Contender::Ours(1).name() {
             return Vec::new();
         }
@@ -99,7 +99,7 @@ impl Idle {
 
 /// Returns true if the contender takes part: a single-threaded process that multiplexes its clients
 /// onto server connections.
-pub fn is_asked(contender: Contender, waiting: Waiting) -> bool {
+pub(crate) fn is_asked(contender: Contender, waiting: Waiting) -> bool {
     match contender {
         Contender::Ours(1) => true,
         // Neither twemproxy nor an earlier release lets clients block or subscribe.
@@ -114,7 +114,7 @@ pub fn is_asked(contender: Contender, waiting: Waiting) -> bool {
 ///
 /// # Errors
 /// A connection breaks, or a reply is wrong or missing.
-pub async fn measure(
+pub(crate) async fn measure(
     arena: &Arena,
     entrant: &Entrant,
     shape: &Shape,

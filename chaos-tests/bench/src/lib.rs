@@ -30,8 +30,8 @@ use measure::Sample;
 use shape::{Pace, Waiting};
 
 pub use contender::{Contender, Programs};
-pub use figure::Figure;
-pub use report::Results;
+use figure::Figure;
+use report::Results;
 pub use shape::{SHAPES, Shape};
 
 /// Requests of one measurement in the smallest form.

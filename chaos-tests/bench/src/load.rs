@@ -22,11 +22,11 @@ use hdrhistogram::Histogram;
 use rustix::time::{ClockId, clock_gettime};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
-pub use churn::source;
-pub use connection::{Connection, Failure};
+pub(crate) use churn::source;
+pub(crate) use connection::{Connection, Failure};
 use poll::Poll;
-pub use stream::{Endpoint, Stream};
-pub use work::{Command, Reply, Script, Work};
+pub(crate) use stream::{Endpoint, Stream};
+pub(crate) use work::{Command, Reply, Script, Work};
 
 /// The size of the read buffer; no reply is longer.
 const READ_BYTES: usize = 64 * 1024;
@@ -41,23 +41,23 @@ const LATENCY: (u64, u64, u8) = (100, 60_000_000_000, 3);
 
 /// Asks running loads to stop. Clones share the flag.
 #[derive(Clone, Debug, Default)]
-pub struct Stop(Arc<AtomicBool>);
+pub(crate) struct Stop(Arc<AtomicBool>);
 
 impl Stop {
     /// Loads end with [`Failure::Stopped`] soon.
-    pub fn request(&self) {
+    pub(crate) fn request(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
     /// Returns true if a stop was requested.
-    pub fn is_requested(&self) -> bool {
+    pub(crate) fn is_requested(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 /// The measurements of one load.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub(crate) struct Seen {
     /// The number of requests, all of which got the correct reply.
     pub requests: u64,
     /// From the first request to the last reply.
@@ -69,7 +69,7 @@ pub struct Seen {
 }
 
 /// Connections to one server, and the requests to send over them.
-pub struct Load {
+pub(crate) struct Load {
     server: Endpoint,
     connections: Vec<Connection>,
     poll: Poll,
@@ -107,7 +107,7 @@ impl Numbers {
 ///
 /// # Errors
 /// There is no connection within ten seconds.
-pub fn connect(server: SocketAddr, from: Ipv4Addr) -> io::Result<std::net::TcpStream> {
+pub(crate) fn connect(server: SocketAddr, from: Ipv4Addr) -> io::Result<std::net::TcpStream> {
     const CONNECT_MAX: Duration = Duration::from_secs(10);
     let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
     if !from.is_unspecified() {
@@ -124,7 +124,7 @@ impl Load {
     ///
     /// # Errors
     /// A system call failed.
-    pub fn new(server: impl Into<Endpoint>, work: Work, stop: &Stop) -> io::Result<Self> {
+    pub(crate) fn new(server: impl Into<Endpoint>, work: Work, stop: &Stop) -> io::Result<Self> {
         Ok(Self {
             server: server.into(),
             connections: Vec::new(),
@@ -140,7 +140,7 @@ impl Load {
     ///
     /// # Errors
     /// One cannot be opened.
-    pub fn connect(&mut self, connections: usize) -> io::Result<()> {
+    pub(crate) fn connect(&mut self, connections: usize) -> io::Result<()> {
         for _ in 0..connections {
             let stream = self.server.connect(Ipv4Addr::UNSPECIFIED)?;
             let connection = Connection::new(stream, READ_BYTES)?;
@@ -154,7 +154,7 @@ impl Load {
     ///
     /// # Errors
     /// A connection breaks, a reply is wrong or none comes, or the load is stopped.
-    pub fn closed(&mut self, requests: u64, pipeline: usize) -> Result<Seen, Failure> {
+    pub(crate) fn closed(&mut self, requests: u64, pipeline: usize) -> Result<Seen, Failure> {
         let mut watch = Watch::new(&self.stop, self.now())?;
         let mut left = requests;
         for index in 0..self.connections.len() {
@@ -178,7 +178,7 @@ impl Load {
     ///
     /// # Errors
     /// As [`closed`](Self::closed); also when replies fall behind by more than [`BACKLOG_MAX`].
-    pub fn open(&mut self, requests: u64, rate: u32) -> Result<Seen, Failure> {
+    pub(crate) fn open(&mut self, requests: u64, rate: u32) -> Result<Seen, Failure> {
         let start = self.now();
         let mut watch = Watch::new(&self.stop, start)?;
         let due = |request: u64| start + request * 1_000_000_000 / u64::from(rate);

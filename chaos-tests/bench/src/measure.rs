@@ -51,7 +51,7 @@ struct Task {
 ///
 /// # Errors
 /// A connection breaks, a reply is wrong, or the contender died.
-pub async fn measure(
+pub(crate) async fn measure(
     arena: &Arena,
     entrant: &Entrant,
     shape: &Shape,

@@ -42,13 +42,13 @@ impl Target {
     }
 
     /// The limit on the extra cost of a second worker thread.
-    pub const TWO_WORKERS: Self = Self {
+    pub(crate) const TWO_WORKERS: Self = Self {
         contender: Contender::Ours(2),
         ..Self::cpu(Contender::Ours(1), 1.10)
     };
 
     /// Returns true if a ratio meets the limit.
-    pub fn is_met(&self, ratio: f64) -> bool {
+    pub(crate) fn is_met(&self, ratio: f64) -> bool {
         match self.metric {
             Metric::Rate => ratio >= self.limit,
             Metric::Cpu | Metric::P99 | Metric::P50 => ratio <= self.limit,

@@ -62,7 +62,7 @@ impl Breeds {
     }
 
     /// The file of a data server.
-    pub fn redis_server(&self) -> &Path {
+    pub(crate) fn redis_server(&self) -> &Path {
         &self.programs.redis_server
     }
 

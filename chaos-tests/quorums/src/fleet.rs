@@ -20,7 +20,7 @@ const PORT: u16 = 6379;
 
 /// The pairs, served until this is dropped.
 #[derive(Debug)]
-pub struct Fleet {
+pub(crate) struct Fleet {
     servers: Arc<[Server]>,
     /// The listener of each server.
     fakes: Vec<Fake>,
@@ -61,7 +61,7 @@ impl Fleet {
     ///
     /// # Errors
     /// An address cannot be listened on.
-    pub fn start(net: (u8, u8), pairs: usize) -> anyhow::Result<Self> {
+    pub(crate) fn start(net: (u8, u8), pairs: usize) -> anyhow::Result<Self> {
         anyhow::ensure!(pairs <= 200 * 100, "more pairs than addresses: {pairs}");
         let place = |block: usize, number: usize| {
             let third = block + number / 200;
@@ -90,19 +90,19 @@ impl Fleet {
     }
 
     /// The masters as they were at the start.
-    pub fn masters(&self) -> impl Iterator<Item = &Addr> {
+    pub(crate) fn masters(&self) -> impl Iterator<Item = &Addr> {
         self.servers[..self.servers.len() / 2]
             .iter()
             .map(|it| &it.addr)
     }
 
     /// The replica of a pair.
-    pub fn replica(&self, pair: usize) -> &Addr {
+    pub(crate) fn replica(&self, pair: usize) -> &Addr {
         &self.servers[self.servers[pair].partner].addr
     }
 
     /// Kills the masters of the first `count` pairs: their sockets are closed.
-    pub fn kill_masters(&self, count: usize) {
+    pub(crate) fn kill_masters(&self, count: usize) {
         for (server, fake) in self.servers[..count].iter().zip(&self.fakes) {
             server.is_alive.store(false, Ordering::Relaxed);
             fake.kill();
@@ -110,12 +110,12 @@ impl Fleet {
     }
 
     /// When the replica of a pair was promoted.
-    pub fn promoted(&self, pair: usize) -> Option<Instant> {
+    pub(crate) fn promoted(&self, pair: usize) -> Option<Instant> {
         self.servers[self.servers[pair].partner].state().promoted
     }
 
     /// Commands answered by all.
-    pub fn served(&self) -> u64 {
+    pub(crate) fn served(&self) -> u64 {
         let served = |it: &Server| it.served.load(Ordering::Relaxed);
         self.servers.iter().map(served).sum()
     }

@@ -124,12 +124,12 @@ impl Lab {
     ///
     /// # Errors
     /// It does not start.
-    pub fn restart_server(&mut self, index: usize) -> anyhow::Result<()> {
+    pub(crate) fn restart_server(&mut self, index: usize) -> anyhow::Result<()> {
         Ok(self.servers[index].process.restart()?)
     }
 
     /// Keeps the files when the lab ends.
-    pub fn keep(&mut self) -> PathBuf {
+    pub(crate) fn keep(&mut self) -> PathBuf {
         self.dir.keep()
     }
 
@@ -137,7 +137,7 @@ impl Lab {
     ///
     /// # Errors
     /// The program is missing or does not start.
-    pub fn replace_sentinel(
+    pub(crate) fn replace_sentinel(
         &mut self,
         breeds: &Breeds,
         index: usize,
@@ -153,7 +153,7 @@ impl Lab {
     ///
     /// # Errors
     /// That does not happen within a minute.
-    pub async fn wait_until_complete(&self) -> anyhow::Result<()> {
+    pub(crate) async fn wait_until_complete(&self) -> anyhow::Result<()> {
         let (peers, replicas) = (self.sentinels.len() - 1, self.servers.len() - 1);
         for server in &self.servers {
             until("a server answers", || async {
@@ -185,7 +185,7 @@ impl Lab {
 ///
 /// # Errors
 /// It does not hold within a minute.
-pub async fn until<F: Future<Output = bool>>(
+pub(crate) async fn until<F: Future<Output = bool>>(
     what: &str,
     mut holds: impl FnMut() -> F,
 ) -> anyhow::Result<()> {
@@ -246,14 +246,14 @@ mod tempdir {
     use std::path::{Path, PathBuf};
 
     #[derive(Debug)]
-    pub struct Dir {
+    pub(super) struct Dir {
         path: PathBuf,
         kept: bool,
     }
 
     impl Dir {
         /// Creates an empty directory.
-        pub fn below(parent: &Path, name: &str) -> std::io::Result<Self> {
+        pub(super) fn below(parent: &Path, name: &str) -> std::io::Result<Self> {
             let parent = std::path::absolute(parent)?;
             let path = parent.join(name);
             if path.exists() {
@@ -263,12 +263,12 @@ mod tempdir {
             Ok(Self { path, kept: false })
         }
 
-        pub fn path(&self) -> &Path {
+        pub(super) fn path(&self) -> &Path {
             &self.path
         }
 
         /// Keeps the directory when this is dropped.
-        pub fn keep(&mut self) -> PathBuf {
+        pub(super) fn keep(&mut self) -> PathBuf {
             self.kept = true;
             self.path.clone()
         }

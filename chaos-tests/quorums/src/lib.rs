@@ -1,8 +1,8 @@
 //! One master, its replicas and a quorum of sentinels, without proxies and dashboard: for what only
 //! the sentinels decide. Any of them may be of another breed than ours.
 
-pub mod breed;
-pub mod fleet;
+mod breed;
+mod fleet;
 pub mod lab;
 pub mod mixed;
 pub mod rolling;

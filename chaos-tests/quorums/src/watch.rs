@@ -59,7 +59,7 @@ impl Watch {
     ///
     /// # Errors
     /// A sentinel cannot be subscribed to.
-    pub async fn of_events(sentinels: &[Member], pattern: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn of_events(sentinels: &[Member], pattern: &str) -> anyhow::Result<Self> {
         let (sender, messages) = mpsc::channel(KEPT_MAX);
         for (from, sentinel) in sentinels.iter().enumerate() {
             let client = query::client(&sentinel.addr)?;

@@ -16,7 +16,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(20);
 
 /// One published event.
 #[derive(Clone, Debug)]
-pub struct Event {
+pub(crate) struct Event {
     /// When it arrived.
     pub at: Instant,
     /// The sentinel's name in the layout.
@@ -29,18 +29,18 @@ pub struct Event {
 
 impl Event {
     /// Whether it is about the master itself: `master <name> <ip> <port> ...`.
-    pub fn is_about_master(&self, monitor: &str) -> bool {
+    pub(crate) fn is_about_master(&self, monitor: &str) -> bool {
         self.text == format!("master {monitor}")
             || self.text.starts_with(&format!("master {monitor} "))
     }
 
     /// Whether it is about a server or sentinel beside the master: `... @ <name> <ip> <port>`.
-    pub fn is_beside_master(&self, monitor: &str) -> bool {
+    pub(crate) fn is_beside_master(&self, monitor: &str) -> bool {
         self.text.contains(&format!(" @ {monitor} "))
     }
 
     /// The record, when it is one about `monitor`.
-    pub fn topology(&self, monitor: &str) -> Option<Topology> {
+    pub(crate) fn topology(&self, monitor: &str) -> Option<Topology> {
         if self.name != topology::CHANNEL {
             return None;
         }
@@ -49,7 +49,7 @@ impl Event {
     }
 
     /// Returns the epoch and master of the record, if it is about `monitor`.
-    pub fn pair(&self, monitor: &str) -> Option<(Epoch, Addr)> {
+    pub(crate) fn pair(&self, monitor: &str) -> Option<(Epoch, Addr)> {
         self.topology(monitor)
             .map(|record| (record.epoch, record.master))
     }
@@ -57,7 +57,7 @@ impl Event {
 
 /// Collects events until the sentinels end.
 #[derive(Clone, Debug)]
-pub struct Events {
+pub(crate) struct Events {
     kept: Arc<Mutex<Vec<Event>>>,
 }
 
@@ -66,7 +66,7 @@ impl Events {
     ///
     /// # Errors
     /// A sentinel cannot be subscribed to.
-    pub fn subscribe(layout: &Layout) -> anyhow::Result<Self> {
+    pub(crate) fn subscribe(layout: &Layout) -> anyhow::Result<Self> {
         let kept = Arc::new(Mutex::new(Vec::new()));
         for sentinel in layout.sentinels() {
             let name = sentinel.name();
@@ -88,7 +88,7 @@ impl Events {
     }
 
     /// Events since `start`, in order of arrival.
-    pub fn since(&self, start: Instant) -> Vec<Event> {
+    pub(crate) fn since(&self, start: Instant) -> Vec<Event> {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.iter()
             .filter(|event| event.at >= start)

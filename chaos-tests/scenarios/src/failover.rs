@@ -20,19 +20,19 @@ use crate::events::Events;
 use crate::workload;
 
 /// The group whose master is lost.
-pub const GROUP: u32 = 1;
+pub(crate) const GROUP: u32 = 1;
 /// Writes that every writer has acknowledged before the fault.
 const WARM_WRITES: u64 = 100;
 const WARM_MAX: Duration = Duration::from_secs(30);
 /// How long the run waits for writes to resume; far beyond the limit, to report the real time.
 const RESUME_MAX: Duration = Duration::from_secs(60);
 /// How long traffic continues after each step, so that late errors are seen.
-pub const SETTLE: Duration = Duration::from_secs(1);
+pub(crate) const SETTLE: Duration = Duration::from_secs(1);
 /// How long all parts may take to agree before the report is made without that.
-pub const AGREE_MAX: Duration = Duration::from_secs(60);
-pub const LEASES_MAX: Duration = Duration::from_secs(10);
+pub(crate) const AGREE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const LEASES_MAX: Duration = Duration::from_secs(10);
 const READ_BACK_MAX: Duration = Duration::from_secs(30);
-pub const POLL: Duration = Duration::from_millis(10);
+pub(crate) const POLL: Duration = Duration::from_millis(10);
 
 /// The times of the fault.
 struct Fault {
@@ -50,7 +50,7 @@ struct Return {
 }
 
 /// One run: fault, recovery, return, check.
-pub async fn run(
+pub(crate) async fn run(
     drill: &Drill,
     cluster: &mut Cluster,
     events: &Events,
@@ -113,7 +113,7 @@ async fn outcomes(cluster: &Cluster) -> anyhow::Result<[u64; 3]> {
     Ok(sums)
 }
 
-pub async fn warm_up(workload: &Workload) -> anyhow::Result<()> {
+pub(crate) async fn warm_up(workload: &Workload) -> anyhow::Result<()> {
     let deadline = Instant::now() + WARM_MAX;
     while workload.acked_min() < WARM_WRITES {
         if Instant::now() >= deadline {
@@ -177,7 +177,7 @@ async fn bring_back(
 }
 
 /// Waits until the server says that it is a replica.
-pub async fn wait_follows(server: &Addr, since: Instant) -> Result<Duration, String> {
+pub(crate) async fn wait_follows(server: &Addr, since: Instant) -> Result<Duration, String> {
     loop {
         let info = query::info(server, "replication").await;
         let role = info.ok().and_then(|mut info| info.remove("role"));
@@ -192,7 +192,7 @@ pub async fn wait_follows(server: &Addr, since: Instant) -> Result<Duration, Str
 }
 
 /// Every list, through both proxies in turn.
-pub fn read_back(
+pub(crate) fn read_back(
     cluster: &Cluster,
     history: &History,
 ) -> anyhow::Result<BTreeMap<String, Vec<u64>>> {

@@ -74,7 +74,7 @@ struct Seen {
 }
 
 /// One run.
-pub async fn run(
+pub(crate) async fn run(
     drill: &Drill,
     cluster: &mut Cluster,
     number: usize,

@@ -10,13 +10,13 @@ use codis_peers::load::{History, Lane, Op, Outcome};
 use serde::Serialize;
 
 /// How much later than down-after writes may resume.
-pub const RESUME_MARGIN: Duration = Duration::from_secs(1);
+pub(crate) const RESUME_MARGIN: Duration = Duration::from_secs(1);
 /// How long the returned master may take to follow the new one, all parts agreeing.
-pub const REJOIN_MAX: Duration = Duration::from_secs(15);
+pub(crate) const REJOIN_MAX: Duration = Duration::from_secs(15);
 /// The name of the promise about errors.
-pub const ERRORS: &str = "client errors on requests not in flight";
+pub(crate) const ERRORS: &str = "client errors on requests not in flight";
 /// The name of the check that the fault occurred during a migration.
-pub const UNDER_WAY: &str = "slots on their way at the fault";
+pub(crate) const UNDER_WAY: &str = "slots on their way at the fault";
 /// In a series of runs, the part of them that may lose acknowledged writes: one in ten.
 const LOSSY_RUNS_ONE_IN: usize = 10;
 
@@ -61,7 +61,7 @@ impl fmt::Display for Limit {
 }
 
 /// In a series of `runs`, how many must lose nothing.
-pub const fn zero_loss_runs_min(runs: usize) -> usize {
+pub(crate) const fn zero_loss_runs_min(runs: usize) -> usize {
     runs - runs / LOSSY_RUNS_ONE_IN
 }
 
@@ -78,7 +78,7 @@ pub struct ErrorLine {
 
 /// Until when a request may count as in flight to the lost master.
 #[derive(Clone, Debug, Default)]
-pub struct Exposure {
+pub(crate) struct Exposure {
     /// The lanes whose requests may have been there.
     pub groups: Vec<u32>,
     /// Just before the fault.
@@ -91,7 +91,7 @@ impl Exposure {
     /// Returns true if `op` failed because it was in flight: sent before the end of the exposure
     /// and not yet answered at the fault. The error of a write must say that its outcome is
     /// unknown.
-    pub fn excuses(&self, lane: &Lane, op: &Op) -> bool {
+    pub(crate) fn excuses(&self, lane: &Lane, op: &Op) -> bool {
         let until = self.until.get(&lane.proxy);
         let caught = until.is_some_and(|until| op.sent <= *until)
             && self.from.is_some_and(|from| op.done >= from);
@@ -113,12 +113,12 @@ fn says_unknown(op: &Op) -> bool {
 }
 
 /// All client errors, by text.
-pub fn errors(history: &History, exposure: &Exposure) -> Vec<ErrorLine> {
+pub(crate) fn errors(history: &History, exposure: &Exposure) -> Vec<ErrorLine> {
     errors_by(history, |lane, op| exposure.excuses(lane, op))
 }
 
 /// Like [`errors`], with another rule for excuses.
-pub fn errors_by(history: &History, excuses: impl Fn(&Lane, &Op) -> bool) -> Vec<ErrorLine> {
+pub(crate) fn errors_by(history: &History, excuses: impl Fn(&Lane, &Op) -> bool) -> Vec<ErrorLine> {
     let mut lines: BTreeMap<&str, ErrorLine> = BTreeMap::new();
     for (lane, op) in history.ops() {
         if let Some(text) = op.error() {
@@ -132,13 +132,13 @@ pub fn errors_by(history: &History, excuses: impl Fn(&Lane, &Op) -> bool) -> Vec
 }
 
 /// The promise about errors.
-pub fn errors_limit(errors: &[ErrorLine]) -> Limit {
+pub(crate) fn errors_limit(errors: &[ErrorLine]) -> Limit {
     let unexcused: usize = errors.iter().map(|line| line.count - line.in_flight).sum();
     Limit::new(ERRORS, 0, unexcused, unexcused == 0)
 }
 
 /// The promise about the time without writes; `resumed` is that of the slower proxy.
-pub fn resume_limit(down_after: Duration, resumed: Option<Duration>) -> Limit {
+pub(crate) fn resume_limit(down_after: Duration, resumed: Option<Duration>) -> Limit {
     let limit = down_after + RESUME_MARGIN;
     let measured = resumed.map_or_else(|| "never".to_owned(), millis);
     let pass = resumed.is_some_and(|resumed| resumed <= limit);
@@ -152,7 +152,7 @@ pub fn resume_limit(down_after: Duration, resumed: Option<Duration>) -> Limit {
 }
 
 /// The promises about data.
-pub fn data_limits(findings: &Findings) -> Vec<Limit> {
+pub(crate) fn data_limits(findings: &Findings) -> Vec<Limit> {
     let gone = findings.lost + findings.reads_stale;
     let mut lost = Limit::new(
         "acknowledged writes lost",
@@ -172,7 +172,7 @@ pub fn data_limits(findings: &Findings) -> Vec<Limit> {
 }
 
 /// The promise about the old master.
-pub fn rejoin_limit(rejoined: Result<Duration, String>) -> Limit {
+pub(crate) fn rejoin_limit(rejoined: Result<Duration, String>) -> Limit {
     let name = "old master follows, all parts agree";
     let (measured, pass) = match rejoined {
         Ok(after) => (millis(after), after <= REJOIN_MAX),
@@ -182,7 +182,7 @@ pub fn rejoin_limit(rejoined: Result<Duration, String>) -> Limit {
 }
 
 /// A time in whole milliseconds.
-pub fn millis(span: Duration) -> String {
+pub(crate) fn millis(span: Duration) -> String {
     format!("{} ms", span.as_millis())
 }
 

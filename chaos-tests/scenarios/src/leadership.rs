@@ -72,7 +72,7 @@ struct Return {
 }
 
 /// One run: slots move, fault, recovery, return, check.
-pub async fn run(
+pub(crate) async fn run(
     drill: &Drill,
     cluster: &mut Cluster,
     events: &Events,

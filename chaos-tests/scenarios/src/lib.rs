@@ -24,9 +24,11 @@ use serde::Serialize;
 
 use crate::events::Events;
 
-pub use judge::{ERRORS, ErrorLine, Limit, zero_loss_runs_min};
-pub use report::{Failover, Report, Succession, Summary};
-pub use timeline::Moment;
+pub use judge::Limit;
+use judge::{ERRORS, ErrorLine, zero_loss_runs_min};
+pub use report::Report;
+use report::{Failover, Succession, Summary};
+use timeline::Moment;
 
 /// A way to break the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -103,12 +105,12 @@ impl Scenario {
     }
 
     /// Returns true if the victim is frozen and later thawed, instead of killed.
-    pub const fn is_freeze(self) -> bool {
+    pub(crate) const fn is_freeze(self) -> bool {
         matches!(self, Self::FreezeMaster | Self::FreezeDashboard)
     }
 
     /// Whether a dashboard is lost while slots move.
-    pub const fn is_about_dashboards(self) -> bool {
+    pub(crate) const fn is_about_dashboards(self) -> bool {
         matches!(self, Self::KillDashboard | Self::FreezeDashboard)
     }
 

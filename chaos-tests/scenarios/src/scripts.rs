@@ -5,7 +5,7 @@ use codis_core::addr::Addr;
 
 /// How often each sentinel's log shows the calls that a failover must make.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Calls {
+pub(crate) struct Calls {
     /// Sentinels that notified of the switch.
     pub notified: usize,
     /// Sentinels that reconfigured clients to the new master.
@@ -13,7 +13,7 @@ pub struct Calls {
 }
 
 /// Reads the logs of all sentinels for the switch of `monitor` from `old` to `new`.
-pub fn calls(cluster: &Cluster, monitor: &str, old: &Addr, new: &Addr) -> Calls {
+pub(crate) fn calls(cluster: &Cluster, monitor: &str, old: &Addr, new: &Addr) -> Calls {
     let mut calls = Calls::default();
     for sentinel in cluster.layout().sentinels() {
         let log = cluster.planner().script_log(sentinel);

@@ -18,7 +18,7 @@ use crate::workload;
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// One run.
-pub async fn run(
+pub(crate) async fn run(
     drill: &Drill,
     cluster: &mut Cluster,
     number: usize,

@@ -22,7 +22,7 @@ pub struct Moment {
 
 /// The observations from which a timeline is built.
 #[derive(Clone, Copy, Debug)]
-pub struct Story<'a> {
+pub(crate) struct Story<'a> {
     /// The group that lost its master.
     pub group: u32,
     /// The name that sentinels know it by.
@@ -41,14 +41,14 @@ pub struct Story<'a> {
 
 impl Story<'_> {
     /// Milliseconds from the fault, negative before it.
-    pub fn ms(&self, at: Instant) -> f64 {
+    pub(crate) fn ms(&self, at: Instant) -> f64 {
         let after = at.saturating_duration_since(self.fault).as_secs_f64();
         let before = self.fault.saturating_duration_since(at).as_secs_f64();
         (after - before) * 1e3
     }
 
     /// The last write to the group that was acknowledged before the fault.
-    pub fn last_write_before(&self) -> Option<Moment> {
+    pub(crate) fn last_write_before(&self) -> Option<Moment> {
         let writes = self.history.writes(self.group);
         let before = writes.filter(|(_, op)| op.done <= self.fault);
         let (lane, op) = before.max_by_key(|(_, op)| op.done)?;
@@ -57,7 +57,7 @@ impl Story<'_> {
 
     /// Returns the first write to the group through `proxy` that was acknowledged after the
     /// promotion.
-    pub fn first_write_after(&self, proxy: &Addr) -> Option<&Op> {
+    pub(crate) fn first_write_after(&self, proxy: &Addr) -> Option<&Op> {
         let promoted = self.promoted_at()?;
         let writes = self.history.writes(self.group);
         let after = writes.filter(|(lane, op)| lane.proxy == *proxy && op.done >= promoted);
@@ -65,13 +65,13 @@ impl Story<'_> {
     }
 
     /// Returns when a sentinel first published the new master.
-    pub fn pushed_at(&self) -> Option<Instant> {
+    pub(crate) fn pushed_at(&self) -> Option<Instant> {
         self.first(|event| self.announces_new_master(event))
             .map(|event| event.at)
     }
 
     /// All moments in order.
-    pub fn moments(&self, layout: &Layout) -> Vec<Moment> {
+    pub(crate) fn moments(&self, layout: &Layout) -> Vec<Moment> {
         let mut moments: Vec<_> = self.last_write_before().into_iter().collect();
         moments.push(self.moment("fault", self.fault, self.old));
         for (what, channel) in [("S_DOWN", "+sdown"), ("O_DOWN", "+odown")] {
@@ -92,7 +92,7 @@ impl Story<'_> {
     }
 
     /// Creates an entry of the timeline.
-    pub fn moment(&self, what: &str, at: Instant, who: impl ToString) -> Moment {
+    pub(crate) fn moment(&self, what: &str, at: Instant, who: impl ToString) -> Moment {
         Moment {
             what: what.to_owned(),
             ms: self.ms(at),

@@ -26,7 +26,7 @@ pub struct SlotRange {
 
 /// How many clients there are, and how they behave.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub(crate) struct Pace {
     /// Writers for each proxy and range.
     pub writers: usize,
     /// Whether each proxy and range has a reader too.
@@ -78,7 +78,7 @@ pub(crate) fn start_paced(
 }
 
 /// Returns the groups of the layout that start with slots.
-pub fn ranges(layout: &Layout) -> Vec<SlotRange> {
+pub(crate) fn ranges(layout: &Layout) -> Vec<SlotRange> {
     let groups = layout.groups.iter();
     let groups = groups.filter(|group| group.slots.0 <= group.slots.1);
     groups

@@ -12,7 +12,7 @@ use crate::view::View;
 
 /// The logic that one sentinel runs.
 #[derive(Debug)]
-pub enum Brain {
+pub(crate) enum Brain {
     /// The machine under test.
     Ours(Box<Machine>),
     /// A peer that behaves like stock.
@@ -21,7 +21,7 @@ pub enum Brain {
 
 impl Brain {
     /// Feeds one input.
-    pub fn handle_input(&mut self, now: Time, input: Input) {
+    pub(crate) fn handle_input(&mut self, now: Time, input: Input) {
         match self {
             Self::Ours(machine) => machine.handle_input(now, input),
             Self::Stock(stock) => stock.handle_input(now, input),
@@ -29,7 +29,7 @@ impl Brain {
     }
 
     /// Runs the timers that are due.
-    pub fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
         match self {
             Self::Ours(machine) => machine.handle_timeout(now),
             Self::Stock(stock) => stock.handle_timeout(now),
@@ -37,7 +37,7 @@ impl Brain {
     }
 
     /// Returns when [`Self::handle_timeout`] must be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
         match self {
             Self::Ours(machine) => machine.poll_timeout(),
             Self::Stock(stock) => Some(stock.poll_timeout()),
@@ -45,7 +45,7 @@ impl Brain {
     }
 
     /// Returns the next effect.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         match self {
             Self::Ours(machine) => machine.poll_effect(),
             Self::Stock(stock) => stock.poll_effect(),
@@ -53,7 +53,7 @@ impl Brain {
     }
 
     /// The highest epoch seen.
-    pub fn current_epoch(&self) -> Epoch {
+    pub(crate) fn current_epoch(&self) -> Epoch {
         match self {
             Self::Ours(machine) => machine.current_epoch(),
             Self::Stock(stock) => stock.current_epoch(),
@@ -61,12 +61,12 @@ impl Brain {
     }
 
     /// Returns true if it withholds its vote because it may have forgotten earlier ones.
-    pub fn is_rejoining(&self) -> bool {
+    pub(crate) fn is_rejoining(&self) -> bool {
         self.ours().is_some_and(Machine::is_rejoining)
     }
 
     /// Returns the epoch and the address that it reports for a master.
-    pub fn current(&self, name: &str) -> Option<(Epoch, Addr)> {
+    pub(crate) fn current(&self, name: &str) -> Option<(Epoch, Addr)> {
         match self {
             Self::Ours(machine) => {
                 let (epoch, addr) = machine.current(name)?;
@@ -77,7 +77,7 @@ impl Brain {
     }
 
     /// Returns its view of a master.
-    pub fn view(&self, now: Time, name: &str) -> Option<View> {
+    pub(crate) fn view(&self, now: Time, name: &str) -> Option<View> {
         match self {
             Self::Ours(machine) => View::of(machine, now, name),
             Self::Stock(stock) => stock.view(name),
@@ -85,7 +85,7 @@ impl Brain {
     }
 
     /// Returns the machine under test, unless this is a stock sentinel.
-    pub fn ours(&self) -> Option<&Machine> {
+    pub(crate) fn ours(&self) -> Option<&Machine> {
         match self {
             Self::Ours(machine) => Some(machine),
             Self::Stock(_) => None,
@@ -93,7 +93,7 @@ impl Brain {
     }
 
     /// Returns the machine under test, unless this is a stock sentinel.
-    pub fn ours_mut(&mut self) -> Option<&mut Machine> {
+    pub(crate) fn ours_mut(&mut self) -> Option<&mut Machine> {
         match self {
             Self::Ours(machine) => Some(machine),
             Self::Stock(_) => None,

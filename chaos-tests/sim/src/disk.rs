@@ -11,7 +11,7 @@ use crate::moment::Moment;
 
 /// One disk. It outlives its sentinel's process.
 #[derive(Debug)]
-pub struct Disk {
+pub(crate) struct Disk {
     /// What a start would read now.
     pub held: Snapshot,
     /// The version before that.
@@ -36,7 +36,7 @@ pub struct Disk {
 
 impl Disk {
     /// A disk that holds a snapshot.
-    pub fn new(snapshot: Snapshot) -> Self {
+    pub(crate) fn new(snapshot: Snapshot) -> Self {
         Self {
             held: snapshot.clone(),
             before: snapshot.clone(),
@@ -52,7 +52,7 @@ impl Disk {
     }
 
     /// Queues a write. Returns true if it starts now.
-    pub fn order(&mut self, id: PersistId, snapshot: Snapshot) -> bool {
+    pub(crate) fn order(&mut self, id: PersistId, snapshot: Snapshot) -> bool {
         if self.writing.is_some() {
             self.waiting = Some((id, snapshot));
             return false;
@@ -63,7 +63,7 @@ impl Disk {
 
     /// Ends the write in progress, and returns its id and whether it is durable. If it fails,
     /// `lands` decides whether it reaches the disk anyway.
-    pub fn finish(&mut self, now: Moment, lands: bool) -> Option<(PersistId, bool)> {
+    pub(crate) fn finish(&mut self, now: Moment, lands: bool) -> Option<(PersistId, bool)> {
         let (id, snapshot) = self.writing.take()?;
         let ok = now >= self.refuses_until;
         if ok {
@@ -77,7 +77,7 @@ impl Disk {
     }
 
     /// Writes synchronously. A refused write changes nothing.
-    pub fn write_now(&mut self, now: Moment, id: PersistId, snapshot: Snapshot) {
+    pub(crate) fn write_now(&mut self, now: Moment, id: PersistId, snapshot: Snapshot) {
         if now >= self.refuses_until {
             self.land(snapshot.clone());
             self.confirmed = snapshot;
@@ -90,7 +90,7 @@ impl Disk {
     }
 
     /// Loses data. If `marked`, the next start can detect the loss.
-    pub fn lose(&mut self, loss: Loss, marked: bool) {
+    pub(crate) fn lose(&mut self, loss: Loss, marked: bool) {
         self.held = match loss {
             Loss::Last => self.before.clone(),
             Loss::All => self.said.clone(),
@@ -106,7 +106,7 @@ impl Disk {
     }
 
     /// Starts the waiting write. Returns true if a write is in progress.
-    pub fn next(&mut self) -> bool {
+    pub(crate) fn next(&mut self) -> bool {
         if self.writing.is_none() {
             self.writing = self.waiting.take();
         }
@@ -114,7 +114,7 @@ impl Disk {
     }
 
     /// Handles a crash. `lands` decides whether the write in progress reaches the disk.
-    pub fn crash(&mut self, lands: bool) {
+    pub(crate) fn crash(&mut self, lands: bool) {
         if let Some((_, snapshot)) = self.writing.take()
             && lands
         {

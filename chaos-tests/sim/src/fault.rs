@@ -13,19 +13,19 @@ use codis_sentinel_proto::{Command, Effect, PingReply};
 use crate::net::Host;
 use crate::plan::{Blow, Refusal};
 
-pub use draw::{draw, one_master_each};
-pub use orders::{Delay, Trap, draw_orders, draw_trap};
-pub use runbook::{ListStep, draw_list_change};
-pub use scenes::draw_scene;
-pub use unkind::{crash_before_marks, draw_unkind};
+pub(crate) use draw::{draw, one_master_each};
+pub(crate) use orders::{Delay, Trap, draw_orders, draw_trap};
+pub(crate) use runbook::{ListStep, draw_list_change};
+pub(crate) use scenes::draw_scene;
+pub(crate) use unkind::{crash_before_marks, draw_unkind};
 
 /// Longer than any run.
-pub const FOREVER: Duration = Duration::from_secs(100_000);
+pub(crate) const FOREVER: Duration = Duration::from_secs(100_000);
 
 /// A fault. Its victim is an index; `group` and `pick` are reduced to what exists when the fault is
 /// injected.
 #[derive(Clone, Debug)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// A sentinel dies and comes back with what its disk holds.
     CrashSentinel {
         who: usize,
@@ -180,7 +180,7 @@ pub enum Fault {
 
 /// What happens to a dashboard.
 #[derive(Clone, Copy, Debug)]
-pub enum Harm {
+pub(crate) enum Harm {
     /// It dies after so many more calls.
     Crash(u64),
     /// It stops and continues.
@@ -193,7 +193,7 @@ pub enum Harm {
 
 /// A set of hosts.
 #[derive(Clone, Copy, Debug)]
-pub enum Hosts {
+pub(crate) enum Hosts {
     /// Those whose bit is set.
     Mask(u64),
     /// The current master of a group.
@@ -204,7 +204,7 @@ pub enum Hosts {
 
 /// Which server.
 #[derive(Clone, Copy, Debug)]
-pub enum Target {
+pub(crate) enum Target {
     /// The one that most sentinels call master, or the one on record without sentinels.
     Master { group: usize },
     /// Any.
@@ -213,7 +213,7 @@ pub enum Target {
 
 /// What a sentinel loses of its state. It keeps its id, and can detect the loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Loss {
+pub(crate) enum Loss {
     /// All but what its operator wrote.
     All,
     /// The last write: the version before it is used.
@@ -222,7 +222,7 @@ pub enum Loss {
 
 /// The state in which a server restarts.
 #[derive(Clone, Copy, Debug)]
-pub struct Comeback {
+pub(crate) struct Comeback {
     /// A replica comes back with the configuration of a master.
     pub as_master: bool,
     /// Without its data.
@@ -235,7 +235,7 @@ pub struct Comeback {
 
 /// Which direction a partition blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Way {
+pub(crate) enum Way {
     /// Both.
     Both,
     /// From the first to the second.
@@ -246,7 +246,7 @@ pub enum Way {
 
 /// When exactly a sentinel dies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CrashPoint {
+pub(crate) enum CrashPoint {
     /// At once.
     Now,
     /// After so many more effects.
@@ -257,7 +257,7 @@ pub enum CrashPoint {
 
 /// Effects around which a crash is most interesting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mark {
+pub(crate) enum Mark {
     /// A snapshot is handed to the disk.
     Persist,
     /// A peer is answered.
@@ -286,7 +286,7 @@ impl Mark {
     ];
 
     /// Whether an effect is of this kind.
-    pub const fn matches(self, effect: &Effect) -> bool {
+    pub(crate) const fn matches(self, effect: &Effect) -> bool {
         match self {
             Self::Persist => matches!(effect, Effect::Persist { .. }),
             Self::Answer => matches!(effect, Effect::Answer { .. }),

@@ -11,7 +11,7 @@ use codis_core::identity::{INFO_FIELD, Tail};
 use crate::moment::Moment;
 
 /// A key: its slot, the client that owns it, and its number among that client's keys in the slot.
-pub type Key = (u16, usize, u64);
+pub(crate) type Key = (u16, usize, u64);
 
 /// One entry of the replication stream.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ struct Change {
 
 /// The keys of one server, with their history.
 #[derive(Debug, Default)]
-pub struct Keyspace {
+pub(crate) struct Keyspace {
     keys: BTreeMap<Key, u64>,
     backlog: Vec<Change>,
     /// The checksums of the commands in its file, since the last full sync.
@@ -52,69 +52,69 @@ pub struct Keyspace {
 
 impl Keyspace {
     /// The value of a key.
-    pub fn get(&self, key: Key) -> Option<u64> {
+    pub(crate) fn get(&self, key: Key) -> Option<u64> {
         self.keys.get(&key).copied()
     }
 
     /// The newest version of a key that the server ever had.
-    pub fn had(&self, key: Key) -> Option<u64> {
+    pub(crate) fn had(&self, key: Key) -> Option<u64> {
         self.had.get(&key).copied()
     }
 
     /// The newest version of a key on the disk, including the files that were set aside.
-    pub fn on_disk(&self, key: Key) -> Option<u64> {
+    pub(crate) fn on_disk(&self, key: Key) -> Option<u64> {
         self.get(key).max(self.aside(key))
     }
 
     /// The newest version of a key in the files that were set aside.
-    pub fn aside(&self, key: Key) -> Option<u64> {
+    pub(crate) fn aside(&self, key: Key) -> Option<u64> {
         self.aside.get(&key).copied()
     }
 
     /// The newest version of a key that a fault has destroyed on this server.
-    pub fn destroyed(&self, key: Key) -> Option<u64> {
+    pub(crate) fn destroyed(&self, key: Key) -> Option<u64> {
         self.destroyed.get(&key).copied()
     }
 
     /// The receipt of the last copy.
-    pub fn receipt(&self) -> Option<Receipt> {
+    pub(crate) fn receipt(&self) -> Option<Receipt> {
         self.receipt.clone().map(|(receipt, _)| receipt)
     }
 
     /// Stores a receipt. It is replicated with the change at its offset.
-    pub fn store_receipt(&mut self, at: Moment, receipt: Receipt) {
+    pub(crate) fn store_receipt(&mut self, at: Moment, receipt: Receipt) {
         self.receipt = Some((receipt, at));
     }
 
     /// When its files were last written.
-    pub const fn written(&self) -> Moment {
+    pub(crate) const fn written(&self) -> Moment {
         self.written
     }
 
     /// The line of `INFO` by which a start shows the last commands of the file.
-    pub fn shown_tail(&self) -> String {
+    pub(crate) fn shown_tail(&self) -> String {
         let names = Vec::from_iter(Tail::of(&self.file).names());
         format!("{INFO_FIELD}:/{}", names.join("/"))
     }
 
     /// The number of keys.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.keys.len() as u64
     }
 
     /// All keys.
-    pub fn keys(&self) -> impl Iterator<Item = Key> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Key> {
         self.keys.keys().copied()
     }
 
     /// The keys of a slot.
-    pub fn keys_of(&self, slot: u16) -> impl Iterator<Item = Key> {
+    pub(crate) fn keys_of(&self, slot: u16) -> impl Iterator<Item = Key> {
         let keys = self.keys.range((slot, 0, 0)..(slot + 1, 0, 0));
         keys.map(|(key, _)| *key)
     }
 
     /// Sets or deletes a key; `offset` is the replication offset after that.
-    pub fn write(&mut self, at: Moment, offset: u64, key: Key, value: Option<u64>) {
+    pub(crate) fn write(&mut self, at: Moment, offset: u64, key: Key, value: Option<u64>) {
         let before = self.put(key, value);
         self.written = at;
         let words = [key.0.into(), key.1 as u64, key.2, value.unwrap_or(u64::MAX)];
@@ -131,7 +131,7 @@ impl Keyspace {
     }
 
     /// Names the request of the last change. Returns true if another attempt of it has run here.
-    pub fn attribute(&mut self, (id, attempt): (u64, u32)) -> bool {
+    pub(crate) fn attribute(&mut self, (id, attempt): (u64, u32)) -> bool {
         if let Some(change) = self.backlog.last_mut() {
             change.request = Some((id, attempt));
         }
@@ -141,12 +141,12 @@ impl Keyspace {
     }
 
     /// Returns true if a request has arrived as a command, and so with its marks.
-    pub fn has_streamed(&self, request: (u64, u32)) -> bool {
+    pub(crate) fn has_streamed(&self, request: (u64, u32)) -> bool {
         self.backlog.iter().any(|it| it.request == Some(request))
     }
 
     /// The offset at which the backlog begins.
-    pub const fn backlog_from(&self) -> u64 {
+    pub(crate) const fn backlog_from(&self) -> u64 {
         self.backlog_from
     }
 
@@ -159,12 +159,12 @@ impl Keyspace {
     }
 
     /// Whether a replica at `offset` can continue from the backlog.
-    pub const fn reaches_back_to(&self, offset: u64) -> bool {
+    pub(crate) const fn reaches_back_to(&self, offset: u64) -> bool {
         self.backlog_from <= offset
     }
 
     /// Applies the changes of `master` after the offset `from`, up to the offset `to`.
-    pub fn replay(&mut self, now: Moment, master: &Self, (from, to): (u64, u64)) {
+    pub(crate) fn replay(&mut self, now: Moment, master: &Self, (from, to): (u64, u64)) {
         let first = master
             .backlog
             .partition_point(|change| change.offset <= from);
@@ -184,7 +184,7 @@ impl Keyspace {
     }
 
     /// Replaces all keys by those of `master`, which is at `offset`.
-    pub fn load(&mut self, now: Moment, master: &Self, offset: u64) {
+    pub(crate) fn load(&mut self, now: Moment, master: &Self, offset: u64) {
         self.written = now;
         self.receipt = master.receipt().map(|it| (it, now));
         self.keys.clear();
@@ -197,13 +197,13 @@ impl Keyspace {
     }
 
     /// Drops the backlog; the stream continues at `offset`.
-    pub fn restart_backlog(&mut self, offset: u64) {
+    pub(crate) fn restart_backlog(&mut self, offset: u64) {
         self.backlog.clear();
         self.backlog_from = offset;
     }
 
     /// Undoes the changes after `synced`, which had not reached the disk when the power failed.
-    pub fn lose_after(&mut self, synced: Moment) {
+    pub(crate) fn lose_after(&mut self, synced: Moment) {
         self.receipt.take_if(|(_, at)| *at > synced);
         while let Some(change) = self.backlog.pop_if(|change| change.at > synced) {
             self.put(change.key, change.before);
@@ -218,7 +218,7 @@ impl Keyspace {
     }
 
     /// Empties the disk.
-    pub fn erase(&mut self) {
+    pub(crate) fn erase(&mut self) {
         for (key, value) in std::mem::take(&mut self.keys) {
             raise(&mut self.destroyed, key, value);
         }
@@ -230,7 +230,7 @@ impl Keyspace {
     }
 
     /// Keeps a copy of the files where no full sync overwrites it.
-    pub fn set_aside(&mut self) {
+    pub(crate) fn set_aside(&mut self) {
         for (key, value) in &self.keys {
             raise(&mut self.aside, *key, *value);
         }
@@ -238,7 +238,7 @@ impl Keyspace {
 }
 
 /// Records a version of a key, if it is the newest.
-pub fn raise(versions: &mut BTreeMap<Key, u64>, key: Key, value: u64) {
+pub(crate) fn raise(versions: &mut BTreeMap<Key, u64>, key: Key, value: u64) {
     let newest = versions.entry(key).or_default();
     *newest = value.max(*newest);
 }

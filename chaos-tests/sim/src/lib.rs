@@ -22,7 +22,7 @@ mod dashboard;
 mod disk;
 mod fault;
 mod keyspace;
-pub mod moment;
+mod moment;
 mod net;
 mod node;
 pub mod outcome;

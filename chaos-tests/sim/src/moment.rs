@@ -12,7 +12,7 @@ pub struct Moment(pub u64);
 
 impl Moment {
     /// How long after `earlier` this is; zero when it is not after it.
-    pub const fn since(self, earlier: Self) -> Duration {
+    pub(crate) const fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
 }
@@ -39,7 +39,7 @@ impl fmt::Debug for Moment {
 
 /// The monotonic clock of one process: its own origin, its own rate.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub(crate) struct Clock {
     born: u64,
     origin: Duration,
     rate_ppm: u64,
@@ -56,7 +56,7 @@ impl Default for Clock {
 
 impl Clock {
     /// A clock that reads `origin` at `born` and runs at `rate_ppm` millionths of true speed.
-    pub fn new(born: Moment, origin: Duration, rate_ppm: u64) -> Self {
+    pub(crate) fn new(born: Moment, origin: Duration, rate_ppm: u64) -> Self {
         assert!(rate_ppm > 0, "a clock moves");
         Self {
             born: born.0,
@@ -67,12 +67,12 @@ impl Clock {
     }
 
     /// Advances the clock by `span`.
-    pub fn jump(&mut self, span: Duration) {
+    pub(crate) fn jump(&mut self, span: Duration) {
         self.origin += span;
     }
 
     /// Stops the clock for `span`, unless it is stopped already.
-    pub fn stop(&mut self, now: Moment, span: Duration) {
+    pub(crate) fn stop(&mut self, now: Moment, span: Duration) {
         if let Some((from, until)) = self.stop {
             if now.0 < until {
                 return;
@@ -83,14 +83,14 @@ impl Clock {
     }
 
     /// Restarts the clock now, if it is stopped.
-    pub fn go_on(&mut self, now: Moment) {
+    pub(crate) fn go_on(&mut self, now: Moment) {
         if let Some((from, until)) = &mut self.stop {
             *until = now.0.clamp(*from, *until);
         }
     }
 
     /// Returns the clock's reading at a moment.
-    pub fn local(&self, at: Moment) -> Time {
+    pub(crate) fn local(&self, at: Moment) -> Time {
         let stood = self
             .stop
             .map_or(0, |(from, until)| at.0.clamp(from, until) - from);
@@ -100,7 +100,7 @@ impl Clock {
     }
 
     /// The first moment at which it reads `time` or more.
-    pub fn global(&self, time: Time) -> Moment {
+    pub(crate) fn global(&self, time: Time) -> Moment {
         let nanos = time.since_origin().saturating_sub(self.origin).as_nanos();
         let micros = (nanos * 1000).div_ceil(u128::from(self.rate_ppm));
         let micros = u64::try_from(micros).unwrap_or(u64::MAX / 2);

@@ -14,29 +14,29 @@ use codis_sentinel_proto::{Channel, Command, Reply};
 use crate::moment::Moment;
 
 /// A sender aborts a connection on which nothing has passed for this long.
-pub const GIVE_UP: Duration = Duration::from_secs(12);
+pub(crate) const GIVE_UP: Duration = Duration::from_secs(12);
 /// The same while a role change of codis-sentinel is in flight.
-pub const GIVE_UP_ORDER: Duration = Duration::from_secs(1);
+pub(crate) const GIVE_UP_ORDER: Duration = Duration::from_secs(1);
 /// The first wait before a lost packet is sent again; it doubles up to [`RETRANSMIT_MAX`].
-pub const RETRANSMIT: Duration = Duration::from_millis(200);
+pub(crate) const RETRANSMIT: Duration = Duration::from_millis(200);
 /// See [`RETRANSMIT`].
-pub const RETRANSMIT_MAX: Duration = Duration::from_millis(1_600);
+pub(crate) const RETRANSMIT_MAX: Duration = Duration::from_millis(1_600);
 
 /// The most segments that are sent without an acknowledgement.
-pub const WINDOW: u32 = 10;
+pub(crate) const WINDOW: u32 = 10;
 /// How long the acknowledgement of a probe takes.
-pub const PROBE_ROUND_TRIP: Duration = Duration::from_millis(2);
+pub(crate) const PROBE_ROUND_TRIP: Duration = Duration::from_millis(2);
 
 /// A host's index, in the order of the plan. Each process has its own host.
-pub type Host = usize;
+pub(crate) type Host = usize;
 
 /// The id of a connection; never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct ConnId(pub u64);
+pub(crate) struct ConnId(pub u64);
 
 /// A direction of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Dir {
+pub(crate) enum Dir {
     /// From the client to the server.
     Up,
     /// From the server to the client.
@@ -45,7 +45,7 @@ pub enum Dir {
 
 /// A packet on a connection.
 #[derive(Clone, Debug)]
-pub enum Packet {
+pub(crate) enum Packet {
     /// Requests a connection.
     Syn,
     /// Accepts a connection.
@@ -70,7 +70,7 @@ impl Packet {
     /// Returns true if the raw network may lose, duplicate and reorder it. A reconfiguration is
     /// exempt: it is a transaction on one connection, which no real network repeats later. So are
     /// the commands of the fence, which rely on the order of a connection.
-    pub const fn is_loose(&self) -> bool {
+    pub(crate) const fn is_loose(&self) -> bool {
         match self {
             Self::Command(_, command) => !matches!(command, Command::Reconfigure { .. }),
             Self::Reply(_, reply) => !matches!(reply, Reply::Reconfigured(_)),
@@ -81,7 +81,7 @@ impl Packet {
     }
 
     /// Returns the id of a command or a request.
-    pub const fn command_id(&self) -> Option<CommandId> {
+    pub(crate) const fn command_id(&self) -> Option<CommandId> {
         match self {
             Self::Command(id, _) | Self::Request(id, _) => Some(*id),
             _ => None,
@@ -91,7 +91,7 @@ impl Packet {
 
 /// The client's end of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ClientEnd {
+pub(crate) enum ClientEnd {
     /// Waiting to be accepted.
     Opening,
     Open,
@@ -101,7 +101,7 @@ pub enum ClientEnd {
 
 /// One connection.
 #[derive(Debug)]
-pub struct Conn {
+pub(crate) struct Conn {
     /// The sentinel that opened it.
     pub client: Host,
     /// The host that it connects to.
@@ -128,7 +128,7 @@ pub struct Conn {
 
 impl Conn {
     /// Returns the pipe of one direction.
-    pub const fn pipe(&mut self, dir: Dir) -> &mut Pipe {
+    pub(crate) const fn pipe(&mut self, dir: Dir) -> &mut Pipe {
         match dir {
             Dir::Up => &mut self.up,
             Dir::Down => &mut self.down,
@@ -136,7 +136,7 @@ impl Conn {
     }
 
     /// Sender and receiver of a direction.
-    pub const fn ends(&self, dir: Dir) -> (Host, Host) {
+    pub(crate) const fn ends(&self, dir: Dir) -> (Host, Host) {
         match dir {
             Dir::Up => (self.client, self.server),
             Dir::Down => (self.server, self.client),
@@ -146,7 +146,7 @@ impl Conn {
 
 /// One direction of a connection.
 #[derive(Debug, Default)]
-pub struct Pipe {
+pub(crate) struct Pipe {
     /// The packets in flight, each with its earliest time of arrival.
     pub packets: VecDeque<(Moment, Packet)>,
     /// The delivery of the first packet is scheduled.
@@ -159,7 +159,7 @@ pub struct Pipe {
 
 /// Reachability and speed.
 #[derive(Debug)]
-pub struct Net {
+pub(crate) struct Net {
     hosts: usize,
     blocked: Vec<u32>,
     rejected: Vec<u32>,
@@ -185,7 +185,7 @@ pub struct Net {
 
 impl Net {
     /// Creates a network without faults.
-    pub fn new(hosts: usize) -> Self {
+    pub(crate) fn new(hosts: usize) -> Self {
         Self {
             hosts,
             blocked: vec![0; hosts * hosts],
@@ -204,22 +204,22 @@ impl Net {
     }
 
     /// Whether packets from `from` reach `to`.
-    pub fn passes(&self, from: Host, to: Host) -> bool {
+    pub(crate) fn passes(&self, from: Host, to: Host) -> bool {
         self.blocked[from * self.hosts + to] == 0 && !self.off[from] && !self.off[to]
     }
 
     /// Whether packets pass in both directions.
-    pub fn connects(&self, a: Host, b: Host) -> bool {
+    pub(crate) fn connects(&self, a: Host, b: Host) -> bool {
         self.passes(a, b) && self.passes(b, a)
     }
 
     /// Whether a firewall answers packets from `from` to `to` with a reset.
-    pub fn rejects(&self, from: Host, to: Host) -> bool {
+    pub(crate) fn rejects(&self, from: Host, to: Host) -> bool {
         self.rejected[from * self.hosts + to] > 0
     }
 
     /// Blocks the pairs, and returns an id for [`Net::heal`].
-    pub fn cut(&mut self, pairs: Vec<(Host, Host)>, rejects: bool) -> u64 {
+    pub(crate) fn cut(&mut self, pairs: Vec<(Host, Host)>, rejects: bool) -> u64 {
         for (from, to) in &pairs {
             self.blocked[from * self.hosts + to] += 1;
             self.rejected[from * self.hosts + to] += u32::from(rejects);
@@ -231,7 +231,7 @@ impl Net {
     }
 
     /// Undoes one partition.
-    pub fn heal(&mut self, partition: u64) {
+    pub(crate) fn heal(&mut self, partition: u64) {
         let (pairs, rejects) = self.partitions.remove(&partition).unwrap_or_default();
         for (from, to) in pairs {
             self.blocked[from * self.hosts + to] -= 1;
@@ -240,7 +240,7 @@ impl Net {
     }
 
     /// Removes all partitions, delays and losses.
-    pub fn heal_all(&mut self) {
+    pub(crate) fn heal_all(&mut self) {
         *self = Self {
             off: std::mem::take(&mut self.off),
             next_partition: self.next_partition,

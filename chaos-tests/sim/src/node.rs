@@ -23,11 +23,11 @@ use crate::moment::Moment;
 use crate::plan::Refusal;
 use crate::rng::Rng;
 
-pub use fsync::Fsync;
-pub use link::{Link, Transfer, Upstream};
+pub(crate) use fsync::Fsync;
+pub(crate) use link::{Link, Transfer, Upstream};
 
 /// How often replication moves.
-pub const STEP: Duration = Duration::from_millis(100);
+pub(crate) const STEP: Duration = Duration::from_millis(100);
 /// Keys of a data set in which nothing was written yet.
 const KEYS_MIN: u64 = 10;
 /// Bytes of the stream that add a key.
@@ -38,7 +38,7 @@ const WRITE_BYTES: u64 = 10_000;
 
 /// The state of a server's process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Life {
+pub(crate) enum Life {
     /// It serves.
     Running,
     /// It is suspended; its kernel still accepts connections and bytes.
@@ -49,7 +49,7 @@ pub enum Life {
 
 /// One server.
 #[derive(Debug)]
-pub struct Node {
+pub(crate) struct Node {
     pub group: usize,
     pub addr: Addr,
     pub life: Life,
@@ -102,7 +102,7 @@ pub struct Node {
 
 impl Node {
     /// A running server.
-    pub fn new(group: usize, addr: Addr, follows: Option<Addr>, rng: &mut Rng) -> Self {
+    pub(crate) fn new(group: usize, addr: Addr, follows: Option<Addr>, rng: &mut Rng) -> Self {
         let start = Moment::default();
         Self {
             group,
@@ -147,22 +147,22 @@ impl Node {
     }
 
     /// Returns true if it reports the master role.
-    pub const fn is_master(&self) -> bool {
+    pub(crate) const fn is_master(&self) -> bool {
         self.follows.is_none()
     }
 
     /// Returns true if it waits for a leader to open it.
-    pub fn is_parked_master(&self) -> bool {
+    pub(crate) fn is_parked_master(&self) -> bool {
         self.has_started_parked && self.follows == Some(parking())
     }
 
     /// Whether its link to its master is up.
-    pub const fn link_up(&self) -> bool {
+    pub(crate) const fn link_up(&self) -> bool {
         matches!(self.link, Link::Up { .. })
     }
 
     /// The stream it is attached to.
-    pub const fn attached(&self) -> Option<u64> {
+    pub(crate) const fn attached(&self) -> Option<u64> {
         match self.link {
             Link::Down { .. } => None,
             Link::Syncing { stream, .. } | Link::Up { stream, .. } => Some(stream),
@@ -170,7 +170,7 @@ impl Node {
     }
 
     /// The process starts again.
-    pub fn start(&mut self, now: Moment, rng: &mut Rng) {
+    pub(crate) fn start(&mut self, now: Moment, rng: &mut Rng) {
         self.life = Life::Running;
         self.run_id = rng.hex_id();
         self.stream = rng.next();
@@ -236,7 +236,7 @@ impl Node {
     }
 
     /// Makes it refuse writes until `until`.
-    pub fn refuse_writes(&mut self, until: Moment, refusal: Refusal) {
+    pub(crate) fn refuse_writes(&mut self, until: Moment, refusal: Refusal) {
         self.readonly_until = until;
         self.refusal = refusal;
         if refusal == Refusal::Disk {
@@ -245,7 +245,7 @@ impl Node {
     }
 
     /// The answer to a write that changes nothing.
-    pub fn probe(&self, now: Moment) -> WriteProbe {
+    pub(crate) fn probe(&self, now: Moment) -> WriteProbe {
         if now < self.loading_until {
             WriteProbe::NotNow
         } else if now < self.readonly_until {
@@ -267,7 +267,7 @@ impl Node {
     }
 
     /// The answer to PING.
-    pub fn ping(&self, now: Moment) -> PingReply {
+    pub(crate) fn ping(&self, now: Moment) -> PingReply {
         match self.sick {
             _ if now < self.loading_until => PingReply::Loading,
             _ if self.is_parked_master() => PingReply::MasterDown,
@@ -279,7 +279,7 @@ impl Node {
     }
 
     /// Executes the transaction of a reconfiguration.
-    pub fn reconfigure(
+    pub(crate) fn reconfigure(
         &mut self,
         now: Moment,
         follow: Option<&Addr>,
@@ -312,7 +312,7 @@ impl Node {
     }
 
     /// One step of replication. `upstream` is absent for a master.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         now: Moment,
         upstream: Option<Upstream>,
@@ -336,14 +336,14 @@ impl Node {
     }
 
     /// Sets or deletes a key.
-    pub fn write(&mut self, now: Moment, key: Key, value: Option<u64>) {
+    pub(crate) fn write(&mut self, now: Moment, key: Key, value: Option<u64>) {
         self.offset += WRITE_BYTES;
         self.keys.write(now, self.offset, key, value);
         self.data.keys = Some(self.keys.count());
     }
 
     /// Whether it can serve `replica` from its backlog.
-    pub fn can_continue(&self, replica: &Self) -> bool {
+    pub(crate) fn can_continue(&self, replica: &Self) -> bool {
         let (own, history) = (&self.data, &replica.data.history);
         let end = if own.history == *history {
             self.offset
@@ -356,7 +356,7 @@ impl Node {
     }
 
     /// Replaces its data by that of `master`.
-    pub fn load(&mut self, now: Moment, master: &Self) {
+    pub(crate) fn load(&mut self, now: Moment, master: &Self) {
         self.offset = master.offset_before;
         self.data = master.data.clone();
         if self.has_clients {
@@ -371,7 +371,7 @@ impl Node {
     }
 
     /// Applies the stream of `master` up to `offset`.
-    pub fn catch_up(&mut self, now: Moment, master: &Self, offset: u64) {
+    pub(crate) fn catch_up(&mut self, now: Moment, master: &Self, offset: u64) {
         if !self.has_clients {
             (self.offset, self.data.keys) = (offset, master.data.keys);
             return;
@@ -388,7 +388,7 @@ impl Node {
     }
 
     /// Its INFO. `replicas` are those attached to it.
-    pub fn info(&self, now: Moment, replicas: Vec<Addr>) -> Info {
+    pub(crate) fn info(&self, now: Moment, replicas: Vec<Addr>) -> Info {
         let refuses = now < self.readonly_until;
         let down_since = match self.link {
             Link::Up { .. } => Some(now),

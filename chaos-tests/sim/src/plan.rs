@@ -20,13 +20,13 @@ use crate::net::Host;
 use crate::profile::{Parts, Profile};
 use crate::rng::Rng;
 
-pub use moves::{SLOTS, Wish};
-pub use product::SITES;
-pub use zones::{Story, Zone, ZoneOrder};
+pub(crate) use moves::{SLOTS, Wish};
+pub(crate) use product::SITES;
+pub(crate) use zones::{Story, Zone, ZoneOrder};
 
 /// The topology, settings and faults of a run.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub seed: u64,
     pub profile: Profile,
     /// How many sentinels, including a spare one.
@@ -105,7 +105,7 @@ pub struct Plan {
 
 /// A monitored master and its replicas.
 #[derive(Clone, Debug)]
-pub struct Group {
+pub(crate) struct Group {
     /// The monitored name.
     pub name: String,
     /// Its servers, the first one master.
@@ -116,7 +116,7 @@ pub struct Group {
 
 /// Why a server takes no writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// Its disk fails; a master also reports that in reply to PING.
     Disk,
     /// It is out of memory.
@@ -125,7 +125,7 @@ pub enum Refusal {
 
 /// How a process is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Blow {
+pub(crate) enum Blow {
     /// `kill -9`: its kernel closes the connections and refuses new ones.
     Kill,
     /// A power cut: the host sends nothing more.
@@ -135,13 +135,13 @@ pub enum Blow {
 }
 
 /// The name of the product.
-pub const PRODUCT: &str = "demo";
+pub(crate) const PRODUCT: &str = "demo";
 /// Time for discovery before the first fault.
 const WARM_UP: Duration = Duration::from_secs(4);
 
 impl Plan {
     /// The plan of a seed.
-    pub fn draw(seed: u64, profile: Profile) -> Self {
+    pub(crate) fn draw(seed: u64, profile: Profile) -> Self {
         let mut rng = Rng::new(seed ^ (profile as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let mut plan = Self::draw_quorum(&mut rng, seed, profile);
         match profile.parts() {
@@ -332,68 +332,68 @@ impl Plan {
 
     /// All hosts: the sentinels, the servers group by group, the spares, the proxies, the
     /// dashboards and their store.
-    pub fn hosts(&self) -> usize {
+    pub(crate) fn hosts(&self) -> usize {
         self.store_host() + usize::from(self.boards > 0)
     }
 
     /// The host of a server.
-    pub const fn node_host(&self, node: usize) -> Host {
+    pub(crate) const fn node_host(&self, node: usize) -> Host {
         self.sentinels + node
     }
 
     /// The host of a proxy.
-    pub fn proxy_host(&self, proxy: usize) -> Host {
+    pub(crate) fn proxy_host(&self, proxy: usize) -> Host {
         self.node_host(self.first_node(self.groups.len())) + self.spares + proxy
     }
 
     /// The host of a dashboard.
-    pub fn board_host(&self, board: usize) -> Host {
+    pub(crate) fn board_host(&self, board: usize) -> Host {
         self.proxy_host(self.proxies) + board
     }
 
     /// The host of the store.
-    pub fn store_host(&self) -> Host {
+    pub(crate) fn store_host(&self) -> Host {
         self.board_host(self.boards)
     }
 
     /// The index of the first server of a group.
-    pub fn first_node(&self, group: usize) -> usize {
+    pub(crate) fn first_node(&self, group: usize) -> usize {
         self.groups[..group].iter().map(|it| it.nodes).sum()
     }
 
     /// The indices of the first servers of a group.
-    pub fn nodes_of(&self, group: usize) -> Range<usize> {
+    pub(crate) fn nodes_of(&self, group: usize) -> Range<usize> {
         self.first_node(group)..self.first_node(group + 1)
     }
 
     /// Whether all parts run: dashboards manage the sentinels, and `codis-server-start` starts the
     /// servers.
-    pub const fn is_product(&self) -> bool {
+    pub(crate) const fn is_product(&self) -> bool {
         self.boards > 0 && self.sentinels > 0
     }
 
     /// Whether `proxy_write_ack` is `sync`.
-    pub fn has_sets(&self) -> bool {
+    pub(crate) fn has_sets(&self) -> bool {
         self.profile.parts() == Parts::InSync
     }
 
     /// Whether servers have ids.
-    pub fn has_ids(&self) -> bool {
+    pub(crate) fn has_ids(&self) -> bool {
         self.reuses_addresses() || self.spares > 0
     }
 
     /// Whether other servers inherit the addresses of dead ones.
-    pub fn reuses_addresses(&self) -> bool {
+    pub(crate) fn reuses_addresses(&self) -> bool {
         self.profile == Profile::Addresses
     }
 
     /// Whether applications share keys, and use queues, scripts, scans, pub/sub and caches.
-    pub const fn has_apps(&self) -> bool {
+    pub(crate) const fn has_apps(&self) -> bool {
         matches!(self.profile, Profile::Apps | Profile::Confirmed)
     }
 
     /// Whether dashboards configure the monitors.
-    pub const fn configures_sentinels(&self) -> bool {
+    pub(crate) const fn configures_sentinels(&self) -> bool {
         self.changes_sentinels()
             || self.provokes_orders()
             || matches!(
@@ -403,24 +403,24 @@ impl Plan {
     }
 
     /// Whether an operator changes the list of sentinels.
-    pub const fn changes_sentinels(&self) -> bool {
+    pub(crate) const fn changes_sentinels(&self) -> bool {
         matches!(self.profile, Profile::Runbook | Profile::Repairs)
     }
 
     /// How many sentinels are on record at the start. A further one is spare, and has no state.
-    pub const fn voters(&self) -> usize {
+    pub(crate) const fn voters(&self) -> usize {
         self.sentinels - self.changes_sentinels() as usize
     }
 
     /// Whether a proxy is one of Codis 3.2.
-    pub const fn is_original(&self, proxy: usize) -> bool {
+    pub(crate) const fn is_original(&self, proxy: usize) -> bool {
         proxy == 0 && matches!(self.profile, Profile::Original | Profile::Stuck)
     }
 
     /// Returns how soon after the faults all processes must agree. A failed failover may have to
     /// wait twice the failover timeout, the next one may fail for a reason that lasted until the
     /// faults stopped, and a replica of the wrong master is reconfigured after one more timeout.
-    pub fn settle_within(&self) -> Duration {
+    pub(crate) fn settle_within(&self) -> Duration {
         if self.boards > 0 {
             return Duration::from_secs(150);
         }
@@ -435,14 +435,14 @@ impl Plan {
     /// Returns how soon a master that has refused writes `since` then must be replaced. Votes may
     /// split, and a master that has just replaced another such master is kept for the failover
     /// timeout.
-    pub fn refusal_within(&self, since: Moment) -> Duration {
+    pub(crate) fn refusal_within(&self, since: Moment) -> Duration {
         let healthy = since.since(self.heal_at + Duration::from_secs(2));
         let pause = self.failover_timeout.saturating_sub(healthy);
         self.down_after + pause + Duration::from_secs(2)
     }
 
     /// How long after the last blow a replica must be master, when nothing else is wrong.
-    pub fn failover_within(&self) -> Duration {
+    pub(crate) fn failover_within(&self) -> Duration {
         let ping = (self.down_after / 10).min(Duration::from_secs(1));
         let silent = match self.last_blow {
             Blow::Kill => Duration::ZERO,

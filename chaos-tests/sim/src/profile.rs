@@ -136,7 +136,7 @@ impl Profile {
     }
 
     /// Its name on the command line.
-    pub fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         format!("{self:?}").to_lowercase()
     }
 
@@ -252,7 +252,7 @@ impl Parts {
     const ALL: [Self; 4] = [Self::Sentinels, Self::Topom, Self::Product, Self::InSync];
 
     /// The profiles that run these parts.
-    pub const fn profiles(self) -> &'static [Profile] {
+    pub(crate) const fn profiles(self) -> &'static [Profile] {
         match self {
             Self::Sentinels => &[
                 Profile::Calm,

@@ -21,10 +21,10 @@ use codis_core::table::{Layout, Revision};
 use codis_core::time::Time;
 use codis_topom::dashboard::ProxyFigures;
 
-pub use self::leases::Cache;
+pub(crate) use self::leases::Cache;
 use self::leases::Keeper;
-pub use self::links::Push;
-pub use self::op::{Found, Kind, Leg, Op, Reply};
+pub(crate) use self::links::Push;
+pub(crate) use self::op::{Found, Kind, Leg, Op, Reply};
 use self::requests::Request;
 use crate::keyspace::Key;
 use crate::plan::SLOTS;
@@ -32,18 +32,18 @@ use crate::sabotage::Sabotage;
 use crate::wire::{ProxyAnswer, ProxyCall, Server};
 
 /// How long a request may wait (`ha_hold`).
-pub const HOLD: Duration = Duration::from_secs(3);
+pub(crate) const HOLD: Duration = Duration::from_secs(3);
 /// After half of [`HOLD`], a fill aborts the requests in flight.
 const DRAIN_MAX: Duration = Duration::from_millis(1500);
 /// The shortest pause of the process that counts as a stall.
 const STALL_MIN: Duration = Duration::from_millis(2500);
 
 /// The sender of a call: a dashboard, its life, and the call's id.
-pub type From = (usize, u64, u64);
+pub(crate) type From = (usize, u64, u64);
 
 /// An effect of a proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Do {
+pub(crate) enum Do {
     /// Responds to a dashboard.
     Answer(From, ProxyAnswer),
     /// Sends a request, or the move before it, to a server.
@@ -91,7 +91,7 @@ struct Fill {
 
 /// One run of a proxy, from its start to its exit.
 #[derive(Debug)]
-pub struct Proxy {
+pub(crate) struct Proxy {
     /// Distinguishes the runs of this proxy.
     pub life: u64,
     /// It is a Codis 3.2 proxy: no term, no fence, no order of fills, no digests.
@@ -136,7 +136,7 @@ pub struct Proxy {
 
 impl Proxy {
     /// A proxy that has just started, with nothing.
-    pub fn new(life: u64, original: bool, sabotage: Sabotage) -> Self {
+    pub(crate) fn new(life: u64, original: bool, sabotage: Sabotage) -> Self {
         let slot = |id| Slot {
             id,
             ..Slot::default()
@@ -174,17 +174,17 @@ impl Proxy {
     }
 
     /// The routes.
-    pub fn table(&self) -> &[Slot] {
+    pub(crate) fn table(&self) -> &[Slot] {
         &self.table
     }
 
     /// Whether clients may connect.
-    pub const fn is_online(&self) -> bool {
+    pub(crate) const fn is_online(&self) -> bool {
         self.online
     }
 
     /// Returns true if it forwards requests for a slot, by routes that a dashboard has confirmed.
-    pub fn serves(&self, slot: u16) -> bool {
+    pub(crate) fn serves(&self, slot: u16) -> bool {
         let held = self.held.contains(&slot) || self.is_locked(&self.table[usize::from(slot)]);
         self.online && !held && self.fence.is_none() && !self.is_excused(slot)
     }
@@ -196,12 +196,12 @@ impl Proxy {
 
     /// Returns true if its routes are unconfirmed: it lied, or no dashboard reached it for too long
     /// after a stall.
-    pub fn is_excused(&self, slot: u16) -> bool {
+    pub(crate) fn is_excused(&self, slot: u16) -> bool {
         self.fell.is_some() || self.lied.contains(&slot)
     }
 
     /// Handles a call from a dashboard.
-    pub fn call(&mut self, now: Time, from: From, term: Term, call: ProxyCall) {
+    pub(crate) fn call(&mut self, now: Time, from: From, term: Term, call: ProxyCall) {
         let heeds = !self.original && self.sabotage != Sabotage::NoTerms;
         if heeds && term < self.term {
             let stale = ProxyAnswer::Stale(self.term);
@@ -266,7 +266,7 @@ impl Proxy {
     }
 
     /// Resumes after a stall of `gap`.
-    pub fn wake(&mut self, now: Time, gap: Duration) -> Vec<Do> {
+    pub(crate) fn wake(&mut self, now: Time, gap: Duration) -> Vec<Do> {
         if gap > STALL_MIN && !self.original {
             self.stalls += 1;
             if self.armed && self.sabotage != Sabotage::NoFence {
@@ -277,7 +277,7 @@ impl Proxy {
     }
 
     /// Does the work that is due, and returns the effects. Call it after every input.
-    pub fn run(&mut self, now: Time) -> Vec<Do> {
+    pub(crate) fn run(&mut self, now: Time) -> Vec<Do> {
         self.check_fence(now);
         self.run_fills(now);
         self.run_kept(now);

@@ -7,7 +7,7 @@ use crate::moment::Moment;
 
 /// A queue of future events. They are large, so the heap orders only their indexes.
 #[derive(Debug)]
-pub struct Queue<T> {
+pub(crate) struct Queue<T> {
     /// The time and the sequence number as one key, and the place.
     heap: BinaryHeap<Reverse<(u128, usize)>>,
     places: Vec<Option<T>>,
@@ -17,7 +17,7 @@ pub struct Queue<T> {
 
 impl<T> Queue<T> {
     /// An empty queue.
-    pub const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             heap: BinaryHeap::new(),
             places: Vec::new(),
@@ -27,7 +27,7 @@ impl<T> Queue<T> {
     }
 
     /// Schedules an event.
-    pub fn push(&mut self, at: Moment, what: T) {
+    pub(crate) fn push(&mut self, at: Moment, what: T) {
         let place = self.free.pop().unwrap_or_else(|| {
             self.places.push(None);
             self.places.len() - 1
@@ -41,7 +41,7 @@ impl<T> Queue<T> {
     }
 
     /// Removes and returns the next event.
-    pub fn pop(&mut self) -> Option<(Moment, T)> {
+    pub(crate) fn pop(&mut self) -> Option<(Moment, T)> {
         let Reverse((key, place)) = self.heap.pop()?;
         self.free.push(place);
         Some((Moment((key >> 64) as u64), self.places[place].take()?))

@@ -9,16 +9,16 @@ use codis_core::rng::SplitMix64;
 /// The simulator's distributions over [`SplitMix64`]. They reduce by modulo: the known seeds in
 /// the tests depend on that.
 #[derive(Clone, Debug)]
-pub struct Rng(SplitMix64);
+pub(crate) struct Rng(SplitMix64);
 
 impl Rng {
     /// A generator from a seed.
-    pub const fn new(seed: u64) -> Self {
+    pub(crate) const fn new(seed: u64) -> Self {
         Self(SplitMix64::new(seed))
     }
 
     /// An independent generator for a purpose.
-    pub fn fork(&mut self, purpose: &str) -> Self {
+    pub(crate) fn fork(&mut self, purpose: &str) -> Self {
         let label = purpose
             .bytes()
             .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -28,12 +28,12 @@ impl Rng {
     }
 
     /// The next 64 bits.
-    pub fn next(&mut self) -> u64 {
+    pub(crate) fn next(&mut self) -> u64 {
         self.0.next_u64()
     }
 
     /// A number in `range`, its start when it is empty.
-    pub fn within(&mut self, range: Range<u64>) -> u64 {
+    pub(crate) fn within(&mut self, range: Range<u64>) -> u64 {
         let width = range.end.saturating_sub(range.start);
         if width == 0 {
             return range.start;
@@ -42,28 +42,28 @@ impl Rng {
     }
 
     /// An index below `len`, which is not zero.
-    pub fn index(&mut self, len: usize) -> usize {
+    pub(crate) fn index(&mut self, len: usize) -> usize {
         assert!(len > 0, "nothing to choose from");
         (self.next() % len as u64) as usize
     }
 
     /// True `permille` times in a thousand.
-    pub fn chance(&mut self, permille: u32) -> bool {
+    pub(crate) fn chance(&mut self, permille: u32) -> bool {
         permille > 0 && self.next() % 1000 < u64::from(permille)
     }
 
     /// A span in milliseconds, drawn with microsecond steps.
-    pub fn millis(&mut self, range: Range<u64>) -> Duration {
+    pub(crate) fn millis(&mut self, range: Range<u64>) -> Duration {
         Duration::from_micros(self.within(range.start * 1000..range.end * 1000))
     }
 
     /// A span in microseconds.
-    pub fn micros(&mut self, range: Range<u64>) -> Duration {
+    pub(crate) fn micros(&mut self, range: Range<u64>) -> Duration {
         Duration::from_micros(self.within(range))
     }
 
     /// The items in a random order.
-    pub fn shuffled<T>(&mut self, mut items: Vec<T>) -> Vec<T> {
+    pub(crate) fn shuffled<T>(&mut self, mut items: Vec<T>) -> Vec<T> {
         for at in (1..items.len()).rev() {
             items.swap(at, self.index(at + 1));
         }
@@ -71,7 +71,7 @@ impl Rng {
     }
 
     /// 40 lower-case hex characters.
-    pub fn hex_id(&mut self) -> String {
+    pub(crate) fn hex_id(&mut self) -> String {
         let text = format!(
             "{:016x}{:016x}{:016x}",
             self.next(),

@@ -219,7 +219,7 @@ impl Sabotage {
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.
-    pub fn fix(self) -> Option<&'static str> {
+    pub(crate) fn fix(self) -> Option<&'static str> {
         let found = Self::FIXES.iter().find(|(_, sabotage)| *sabotage == self);
         found.map(|(name, _)| *name)
     }

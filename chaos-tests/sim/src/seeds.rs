@@ -24,7 +24,7 @@ struct Sum {
 
 /// What the command line selects.
 #[derive(Clone, Copy)]
-pub struct Choice {
+pub(crate) struct Choice {
     pub parts: Option<Parts>,
     pub profile: Option<Profile>,
     pub sabotage: Sabotage,
@@ -50,7 +50,7 @@ impl Choice {
 }
 
 /// Runs one seed and prints its trace.
-pub fn replay(seed: u64, choice: Choice) -> ExitCode {
+pub(crate) fn replay(seed: u64, choice: Choice) -> ExitCode {
     let outcome = choice.run(
         seed,
         Sink::Written(Box::new(io::BufWriter::new(io::stdout()))),
@@ -69,7 +69,7 @@ pub fn replay(seed: u64, choice: Choice) -> ExitCode {
 }
 
 /// Runs many seeds.
-pub fn run(
+pub(crate) fn run(
     (start, seeds): (u64, u64),
     choice: Choice,
     jobs: usize,

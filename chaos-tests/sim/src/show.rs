@@ -6,20 +6,20 @@ use codis_sentinel_proto::info::Role;
 use codis_sentinel_proto::{Command, Effect, Input, Opinion, Reply};
 
 /// An input on one line.
-pub const fn input(input: &Input) -> InputLine<'_> {
+pub(crate) const fn input(input: &Input) -> InputLine<'_> {
     InputLine(input)
 }
 
 /// An effect on one line.
-pub const fn effect(effect: &Effect) -> EffectLine<'_> {
+pub(crate) const fn effect(effect: &Effect) -> EffectLine<'_> {
     EffectLine(effect)
 }
 
 /// See [`input`].
-pub struct InputLine<'a>(&'a Input);
+pub(crate) struct InputLine<'a>(&'a Input);
 
 /// See [`effect`].
-pub struct EffectLine<'a>(&'a Effect);
+pub(crate) struct EffectLine<'a>(&'a Effect);
 
 struct OpinionText<'a>(&'a Option<Opinion>);
 

@@ -37,7 +37,7 @@ enum Key {
 
 /// What a call changed, for the checker.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Changed {
+pub(crate) enum Changed {
     /// The term.
     Term {
         from: Option<TermRecord>,
@@ -58,7 +58,7 @@ pub enum Changed {
 
 /// The store.
 #[derive(Clone, Debug)]
-pub struct Store {
+pub(crate) struct Store {
     clock: Clock,
     records: BTreeMap<Key, Change>,
     edit: Option<Vec<Change>>,
@@ -74,7 +74,7 @@ pub struct Store {
 
 impl Store {
     /// A store with these records.
-    pub fn new(clock: Clock, records: Vec<Change>, unguarded: bool) -> Self {
+    pub(crate) fn new(clock: Clock, records: Vec<Change>, unguarded: bool) -> Self {
         let mut store = Self {
             clock,
             records: BTreeMap::new(),
@@ -90,12 +90,12 @@ impl Store {
     }
 
     /// The term on record.
-    pub fn term(&self) -> Option<Term> {
+    pub(crate) fn term(&self) -> Option<Term> {
         self.term.map(|record| record.term)
     }
 
     /// The record of a slot.
-    pub fn slot(&self, id: u16) -> SlotMapping {
+    pub(crate) fn slot(&self, id: u16) -> SlotMapping {
         match self.records.get(&Key::Slot(id)) {
             Some(Change::PutSlot(slot)) => slot.clone(),
             Some(_) | None => SlotMapping {
@@ -106,7 +106,7 @@ impl Store {
     }
 
     /// Returns the groups that may have keys of a slot that they do not serve.
-    pub fn outdated(&self, slot: u16) -> Vec<u32> {
+    pub(crate) fn outdated(&self, slot: u16) -> Vec<u32> {
         match self.records.get(&Key::Actions) {
             Some(Change::PutSlotActions(actions)) => actions.groups_with_copies(slot).collect(),
             Some(_) | None => Vec::new(),
@@ -115,7 +115,7 @@ impl Store {
 
     /// Returns the position that a slot's new owner must have reached before its old keys are
     /// deleted.
-    pub fn mark(&self, slot: u16) -> Option<&Mark> {
+    pub(crate) fn mark(&self, slot: u16) -> Option<&Mark> {
         match self.records.get(&Key::Actions)? {
             Change::PutSlotActions(actions) => actions.mark(slot),
             _ => None,
@@ -131,7 +131,7 @@ impl Store {
     }
 
     /// The record of a group.
-    pub fn group(&self, id: u32) -> Option<&Group> {
+    pub(crate) fn group(&self, id: u32) -> Option<&Group> {
         match self.records.get(&Key::Group(id))? {
             Change::PutGroup(group) => Some(group),
             _ => None,
@@ -139,13 +139,13 @@ impl Store {
     }
 
     /// The master of a group, as the records have it.
-    pub fn master(&self, group: u32) -> Option<Server> {
+    pub(crate) fn master(&self, group: u32) -> Option<Server> {
         let record = self.group(group)?;
         Server::of_group(&record.servers.first()?.addr, group)
     }
 
     /// All records, as a dashboard would read them.
-    pub fn records(&self) -> Records {
+    pub(crate) fn records(&self) -> Records {
         let mut records = Records::default();
         self.records
             .values()
@@ -154,7 +154,7 @@ impl Store {
     }
 
     /// The group that owns a slot: the target as soon as the flip is stored.
-    pub fn owner(&self, slot: u16) -> u32 {
+    pub(crate) fn owner(&self, slot: u16) -> u32 {
         let record = self.slot(slot);
         match record.action.state {
             ActionState::Finished => record.action.target_id,
@@ -163,12 +163,12 @@ impl Store {
     }
 
     /// Whether a proxy is registered.
-    pub fn has_proxy(&self, token: String) -> bool {
+    pub(crate) fn has_proxy(&self, token: String) -> bool {
         self.records.contains_key(&Key::Proxy(token))
     }
 
     /// Returns true if a large edit is stored but not applied yet.
-    pub const fn has_edit(&self) -> bool {
+    pub(crate) const fn has_edit(&self) -> bool {
         self.edit.is_some()
     }
 
@@ -180,18 +180,18 @@ impl Store {
     }
 
     /// Copies the records.
-    pub fn copy(&mut self) {
+    pub(crate) fn copy(&mut self) {
         self.copy = Some(Box::new(self.clone()));
     }
 
     /// Returns the version of the copy, and the present one.
-    pub fn versions(&self) -> Option<(u64, u64)> {
+    pub(crate) fn versions(&self) -> Option<(u64, u64)> {
         Some((self.copy.as_ref()?.version(), self.version()))
     }
 
     /// Shows the copy to the dashboards. As in a restore, the term does not go back, and no commit
     /// of an earlier term is accepted.
-    pub fn revert(&mut self) {
+    pub(crate) fn revert(&mut self) {
         self.end_term();
         match self.copy.take() {
             Some(copy) if copy.version() == self.version() => {
@@ -202,17 +202,17 @@ impl Store {
     }
 
     /// Shows the present records to the dashboards again. Returns false if they see these already.
-    pub fn restore(&mut self) -> bool {
+    pub(crate) fn restore(&mut self) -> bool {
         self.older.take().map(|_| self.end_term()).is_some()
     }
 
     /// Returns the older records, if the dashboards see any.
-    pub fn older(&self) -> Option<&Self> {
+    pub(crate) fn older(&self) -> Option<&Self> {
         self.older.as_deref()
     }
 
     /// Stores a recovery of the older records. The result replaces the present ones.
-    pub fn recover(&mut self, changes: Vec<Change>) {
+    pub(crate) fn recover(&mut self, changes: Vec<Change>) {
         if let Some(older) = self.older.take() {
             (self.records, self.edit) = (older.records, None);
             changes.into_iter().for_each(|it| self.write(it));
@@ -225,7 +225,11 @@ impl Store {
     }
 
     /// Executes a call, and returns its response and what it changed.
-    pub fn handle(&mut self, now: Moment, call: StoreCall) -> (StoreAnswer, Option<Changed>) {
+    pub(crate) fn handle(
+        &mut self,
+        now: Moment,
+        call: StoreCall,
+    ) -> (StoreAnswer, Option<Changed>) {
         let at = self.clock.local(now);
         if self.lock.is_some_and(|(_, _, until)| until <= at) {
             self.lock = None;
@@ -372,7 +376,7 @@ impl Store {
 }
 
 /// Adds a record to those of its kind.
-pub fn take(records: &mut Records, change: Change) {
+pub(crate) fn take(records: &mut Records, change: Change) {
     match change {
         Change::PutSlot(slot) => records.slots.push(slot),
         Change::PutGroup(group) => records.groups.push(group),

@@ -29,7 +29,7 @@ pub(crate) struct Trace {
 
 impl Trace {
     /// Creates a trace that writes to `sink`.
-    pub fn new(sink: Sink) -> Self {
+    pub(crate) fn new(sink: Sink) -> Self {
         Self {
             digest: 0x6a09_e667_f3bc_c908,
             lines: 0,
@@ -39,7 +39,7 @@ impl Trace {
     }
 
     /// Adds a line.
-    pub fn line(&mut self, now: Moment, args: fmt::Arguments<'_>) {
+    pub(crate) fn line(&mut self, now: Moment, args: fmt::Arguments<'_>) {
         self.lines += 1;
         if matches!(self.sink, Sink::Counted) {
             return;
@@ -62,7 +62,7 @@ impl Trace {
     }
 
     /// The digest of all lines so far, unless they are only counted.
-    pub const fn digest(&self) -> Option<u64> {
+    pub(crate) const fn digest(&self) -> Option<u64> {
         match self.sink {
             Sink::Counted => None,
             Sink::Hashed | Sink::Written(_) => Some(self.digest),
@@ -70,7 +70,7 @@ impl Trace {
     }
 
     /// How many lines there were.
-    pub const fn lines(&self) -> u64 {
+    pub(crate) const fn lines(&self) -> u64 {
         self.lines
     }
 }

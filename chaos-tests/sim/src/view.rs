@@ -8,7 +8,7 @@ use codis_sentinel_proto::Machine;
 
 /// What one sentinel knows about one master.
 #[derive(Clone, Debug)]
-pub struct View {
+pub(crate) struct View {
     /// The config epoch.
     pub epoch: Epoch,
     /// The address that it reports to clients.
@@ -25,7 +25,7 @@ pub struct View {
 
 impl View {
     /// Returns the view of the machine under test.
-    pub fn of(machine: &Machine, now: Time, name: &str) -> Option<Self> {
+    pub(crate) fn of(machine: &Machine, now: Time, name: &str) -> Option<Self> {
         let (epoch, addr) = machine.current(name)?;
         let master = machine.master(now, name)?;
         let replicas = machine.replicas(now, name)?;

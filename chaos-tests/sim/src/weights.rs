@@ -2,7 +2,7 @@
 
 /// The kinds of faults, as a profile weighs them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A sentinel dies.
     CrashSentinel,
     /// A sentinel dies and comes back without what its disk held.
@@ -104,17 +104,17 @@ pub enum Kind {
 }
 
 /// Kinds of faults and their weights.
-pub type Weights = &'static [(Kind, u32)];
+pub(crate) type Weights = &'static [(Kind, u32)];
 
-pub const CALM: Weights = &[];
+pub(crate) const CALM: Weights = &[];
 
-pub const CRASH: Weights = &[
+pub(crate) const CRASH: Weights = &[
     (Kind::CrashSentinel, 6),
     (Kind::CrashMaster, 4),
     (Kind::CrashNode, 2),
 ];
 
-pub const PARTITION: Weights = &[
+pub(crate) const PARTITION: Weights = &[
     (Kind::Isolate, 4),
     (Kind::Split, 4),
     (Kind::Pair, 3),
@@ -124,21 +124,21 @@ pub const PARTITION: Weights = &[
     (Kind::CrashMaster, 1),
 ];
 
-pub const DISK: Weights = &[
+pub(crate) const DISK: Weights = &[
     (Kind::RefuseDisk, 4),
     (Kind::SlowDisk, 3),
     (Kind::CrashSentinel, 3),
     (Kind::CrashMaster, 4),
 ];
 
-pub const FREEZE: Weights = &[
+pub(crate) const FREEZE: Weights = &[
     (Kind::FreezeMaster, 4),
     (Kind::FreezeNode, 3),
     (Kind::StallSentinel, 4),
     (Kind::SickNode, 1),
 ];
 
-pub const LOSSY: Weights = &[
+pub(crate) const LOSSY: Weights = &[
     (Kind::Raw, 5),
     (Kind::Loss, 2),
     (Kind::Resets, 1),
@@ -146,7 +146,7 @@ pub const LOSSY: Weights = &[
     (Kind::CrashSentinel, 2),
 ];
 
-pub const OPERATOR: Weights = &[
+pub(crate) const OPERATOR: Weights = &[
     (Kind::ForceFailover, 4),
     (Kind::Readd, 3),
     (Kind::Reset, 3),
@@ -155,7 +155,7 @@ pub const OPERATOR: Weights = &[
     (Kind::Pair, 1),
 ];
 
-pub const EVERYTHING: Weights = &[
+pub(crate) const EVERYTHING: Weights = &[
     (Kind::CrashSentinel, 4),
     (Kind::StallSentinel, 2),
     (Kind::RefuseDisk, 2),
@@ -177,7 +177,7 @@ pub const EVERYTHING: Weights = &[
     (Kind::Reset, 1),
 ];
 
-pub const MIXED: Weights = &[
+pub(crate) const MIXED: Weights = &[
     (Kind::CrashSentinel, 4),
     (Kind::StallSentinel, 2),
     (Kind::SlowDisk, 1),
@@ -195,9 +195,9 @@ pub const MIXED: Weights = &[
     (Kind::Resets, 1),
 ];
 
-pub const VOTES: Weights = &[(Kind::CrashMaster, 2), (Kind::FreezeMaster, 2)];
+pub(crate) const VOTES: Weights = &[(Kind::CrashMaster, 2), (Kind::FreezeMaster, 2)];
 
-pub const STALL: Weights = &[
+pub(crate) const STALL: Weights = &[
     (Kind::StallAt, 5),
     (Kind::StallSentinel, 2),
     (Kind::Clock, 3),
@@ -207,7 +207,7 @@ pub const STALL: Weights = &[
     (Kind::CrashSentinel, 1),
 ];
 
-pub const RESTART: Weights = &[
+pub(crate) const RESTART: Weights = &[
     (Kind::Bounce, 6),
     (Kind::CrashMaster, 1),
     (Kind::CrashNode, 2),
@@ -216,7 +216,7 @@ pub const RESTART: Weights = &[
     (Kind::Pair, 1),
 ];
 
-pub const SICK: Weights = &[
+pub(crate) const SICK: Weights = &[
     (Kind::RefuseWrites, 5),
     (Kind::SickNode, 2),
     (Kind::CrashMaster, 2),
@@ -224,7 +224,7 @@ pub const SICK: Weights = &[
     (Kind::Isolate, 1),
 ];
 
-pub const FORGET: Weights = &[
+pub(crate) const FORGET: Weights = &[
     (Kind::CrashSentinel, 4),
     (Kind::CrashNode, 4),
     (Kind::CrashMaster, 3),
@@ -234,7 +234,7 @@ pub const FORGET: Weights = &[
     (Kind::StallSentinel, 1),
 ];
 
-pub const AMNESIA: Weights = &[
+pub(crate) const AMNESIA: Weights = &[
     (Kind::LoseState, 6),
     (Kind::CrashMaster, 4),
     (Kind::FreezeMaster, 2),
@@ -244,7 +244,7 @@ pub const AMNESIA: Weights = &[
     (Kind::SlowHost, 1),
 ];
 
-pub const LEASE: Weights = &[
+pub(crate) const LEASE: Weights = &[
     (Kind::CrashSentinel, 4),
     (Kind::StallSentinel, 3),
     (Kind::StallAt, 2),
@@ -261,35 +261,35 @@ pub const LEASE: Weights = &[
     (Kind::ForceFailover, 3),
 ];
 
-pub const ACKED: Weights = &[(Kind::Lag, 8), (Kind::ForceFailover, 1)];
+pub(crate) const ACKED: Weights = &[(Kind::Lag, 8), (Kind::ForceFailover, 1)];
 
-pub const DASHBOARDS: Weights = &[(Kind::CrashBoard, 1)];
+pub(crate) const DASHBOARDS: Weights = &[(Kind::CrashBoard, 1)];
 
-pub const PAUSE: Weights = &[(Kind::StopBoard, 1)];
+pub(crate) const PAUSE: Weights = &[(Kind::StopBoard, 1)];
 
-pub const SUSPEND: Weights = &[(Kind::SuspendBoard, 1)];
+pub(crate) const SUSPEND: Weights = &[(Kind::SuspendBoard, 1)];
 
-pub const STORE: Weights = &[
+pub(crate) const STORE: Weights = &[
     (Kind::LossyStore, 1),
     (Kind::SlowStore, 1),
     (Kind::CutStore, 1),
 ];
 
-pub const HANG: Weights = &[(Kind::StopProxy, 1)];
+pub(crate) const HANG: Weights = &[(Kind::StopProxy, 1)];
 
-pub const PROXIES: Weights = &[(Kind::CrashProxy, 1)];
+pub(crate) const PROXIES: Weights = &[(Kind::CrashProxy, 1)];
 
-pub const CUT: Weights = &[
+pub(crate) const CUT: Weights = &[
     (Kind::CutProxy, 1),
     (Kind::CutStore, 1),
     (Kind::LateProxy, 1),
 ];
 
-pub const LIE: Weights = &[(Kind::LieProxy, 1)];
+pub(crate) const LIE: Weights = &[(Kind::LieProxy, 1)];
 
-pub const SERVERS: Weights = &[(Kind::FreezeNode, 1)];
+pub(crate) const SERVERS: Weights = &[(Kind::FreezeNode, 1)];
 
-pub const PROMOTE: Weights = &[
+pub(crate) const PROMOTE: Weights = &[
     (Kind::CrashBoard, 1),
     (Kind::StopProxy, 1),
     (Kind::CutProxy, 1),
@@ -297,7 +297,7 @@ pub const PROMOTE: Weights = &[
     (Kind::CutServer, 1),
 ];
 
-pub const LATE: Weights = &[
+pub(crate) const LATE: Weights = &[
     (Kind::CrashBoard, 1),
     (Kind::StopBoard, 1),
     (Kind::StopProxy, 1),
@@ -305,7 +305,7 @@ pub const LATE: Weights = &[
     (Kind::LateOrder, 1),
 ];
 
-pub const MIGRATE: Weights = &[
+pub(crate) const MIGRATE: Weights = &[
     (Kind::CrashBoard, 1),
     (Kind::StopBoard, 1),
     (Kind::LossyStore, 1),
@@ -319,7 +319,7 @@ pub const MIGRATE: Weights = &[
     (Kind::CutServer, 1),
 ];
 
-pub const PAIRS: Weights = &[
+pub(crate) const PAIRS: Weights = &[
     (Kind::KillServer, 4),
     (Kind::FreezeMaster, 2),
     (Kind::FreezeNode, 1),
@@ -344,7 +344,7 @@ pub const PAIRS: Weights = &[
     (Kind::ForceFailover, 2),
 ];
 
-pub const FENCE: Weights = &[
+pub(crate) const FENCE: Weights = &[
     (Kind::StrandProxy, 4),
     (Kind::CutSentinels, 4),
     (Kind::SplitSites, 3),
@@ -356,7 +356,7 @@ pub const FENCE: Weights = &[
     (Kind::ForceFailover, 2),
 ];
 
-pub const BEHIND: Weights = &[
+pub(crate) const BEHIND: Weights = &[
     (Kind::CutReplication, 6),
     (Kind::KillServer, 3),
     (Kind::PowerOff, 1),
@@ -365,7 +365,7 @@ pub const BEHIND: Weights = &[
     (Kind::ForceFailover, 1),
 ];
 
-pub const POWER: Weights = &[
+pub(crate) const POWER: Weights = &[
     (Kind::Blackout, 4),
     (Kind::PowerOff, 3),
     (Kind::KillServer, 2),
@@ -373,14 +373,14 @@ pub const POWER: Weights = &[
     (Kind::RefuseDisk, 1),
 ];
 
-pub const DURABLE: Weights = &[
+pub(crate) const DURABLE: Weights = &[
     (Kind::Blackout, 4),
     (Kind::PowerOff, 2),
     (Kind::KillServer, 2),
     (Kind::CutReplication, 1),
 ];
 
-pub const QUORUM: Weights = &[
+pub(crate) const QUORUM: Weights = &[
     (Kind::CutReplication, 5),
     (Kind::KillServer, 4),
     (Kind::FreezeNode, 3),
@@ -395,7 +395,7 @@ pub const QUORUM: Weights = &[
 ];
 
 /// No sentinel loses its state: together with a replaced one, that would be a lost majority.
-pub const RUNBOOK: Weights = &[
+pub(crate) const RUNBOOK: Weights = &[
     (Kind::ForcePromotion, 9),
     (Kind::KillServer, 3),
     (Kind::SplitSites, 3),
@@ -409,7 +409,7 @@ pub const RUNBOOK: Weights = &[
     (Kind::ForceFailover, 1),
 ];
 
-pub const SPARES: Weights = &[
+pub(crate) const SPARES: Weights = &[
     (Kind::CrashBoard, 4),
     (Kind::StopBoard, 2),
     (Kind::CutStore, 1),
@@ -424,7 +424,7 @@ pub const SPARES: Weights = &[
     (Kind::ForceFailover, 1),
 ];
 
-pub const SITES: Weights = &[
+pub(crate) const SITES: Weights = &[
     (Kind::KillServer, 5),
     (Kind::FreezeMaster, 2),
     (Kind::FreezeNode, 1),
@@ -438,7 +438,7 @@ pub const SITES: Weights = &[
     (Kind::ForceFailover, 2),
 ];
 
-pub const APPS: Weights = &[
+pub(crate) const APPS: Weights = &[
     (Kind::Island, 5),
     (Kind::CutLink, 4),
     (Kind::PowerOff, 3),

@@ -20,12 +20,12 @@ use codis_topom::sentinels::watchlist::{Fields, Order};
 use crate::net::ConnId;
 
 /// The port of all sentinels.
-pub const SENTINEL_PORT: u16 = 26379;
+pub(crate) const SENTINEL_PORT: u16 = 26379;
 
 /// The leader record. The real one is never written twice with the same bytes, so a dashboard and
 /// its life identify it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TermRecord {
+pub(crate) struct TermRecord {
     pub term: Term,
     /// The dashboard that wrote it.
     pub board: usize,
@@ -35,7 +35,7 @@ pub struct TermRecord {
 
 /// One write of a commit.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Write {
+pub(crate) enum Write {
     /// A record is written or deleted.
     Record(Box<Change>),
     /// Stores a large edit as one record, before it is applied in several commits.
@@ -46,7 +46,7 @@ pub enum Write {
 
 /// The records that are read together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Section {
+pub(crate) enum Section {
     /// `slots/`.
     Slots,
     /// `group/`.
@@ -59,12 +59,12 @@ pub enum Section {
 
 impl Section {
     /// In the order in which a dashboard reads them.
-    pub const ALL: [Self; 4] = [Self::Slots, Self::Groups, Self::Proxies, Self::Ha];
+    pub(crate) const ALL: [Self; 4] = [Self::Slots, Self::Groups, Self::Proxies, Self::Ha];
 }
 
 /// A request to the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StoreCall {
+pub(crate) enum StoreCall {
     /// Acquire the lock.
     Lock {
         /// The session of the lease.
@@ -101,7 +101,7 @@ pub enum StoreCall {
 
 /// A response of the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StoreAnswer {
+pub(crate) enum StoreAnswer {
     /// The request succeeded.
     Done,
     /// Another dashboard holds the lock.
@@ -120,7 +120,7 @@ pub enum StoreAnswer {
 
 /// A dashboard's request to a proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ProxyCall {
+pub(crate) enum ProxyCall {
     /// Return the statistics.
     Stats,
     /// Test whether its kernel accepts a connection.
@@ -156,7 +156,7 @@ pub enum ProxyCall {
 
 /// A response of a proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ProxyAnswer {
+pub(crate) enum ProxyAnswer {
     /// The request succeeded.
     Done,
     /// Its statistics.
@@ -177,7 +177,7 @@ pub enum ProxyAnswer {
 
 /// A server, identified by its group and its initial position in that group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Server {
+pub(crate) struct Server {
     /// The address of a spare shows no group: see [`Self::of_group`].
     pub group: u32,
     /// Counted from 1, and for spares from [`FIRST_SPARE`].
@@ -185,28 +185,28 @@ pub struct Server {
 }
 
 /// The number of the first spare.
-pub const FIRST_SPARE: u32 = 100;
+pub(crate) const FIRST_SPARE: u32 = 100;
 
 impl Server {
     /// Its address.
-    pub fn addr(self) -> Addr {
+    pub(crate) fn addr(self) -> Addr {
         let net = self.spare().map_or(self.group - 1, |_| 0);
         Addr::new(format!("10.1.{net}.{}", self.number), 6379)
     }
 
     /// Returns its index among the spares, if it has started as one.
-    pub const fn spare(self) -> Option<u32> {
+    pub(crate) const fn spare(self) -> Option<u32> {
         self.number.checked_sub(FIRST_SPARE)
     }
 
     /// The server of an address that the caller knows from `group`.
-    pub fn of_group(addr: &str, group: u32) -> Option<Self> {
+    pub(crate) fn of_group(addr: &str, group: u32) -> Option<Self> {
         let server = Self::of(addr)?;
         Some(server.spare().map_or(server, |_| Self { group, ..server }))
     }
 
     /// The server of an address.
-    pub fn of(addr: &str) -> Option<Self> {
+    pub(crate) fn of(addr: &str) -> Option<Self> {
         let host = addr.strip_prefix("10.1.")?.strip_suffix(":6379")?;
         let (group, number) = host.split_once('.')?;
         let (group, number) = (group.parse::<u32>().ok()? + 1, number.parse().ok()?);
@@ -216,7 +216,7 @@ impl Server {
 
 /// A dashboard's request to a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ServerCall {
+pub(crate) enum ServerCall {
     /// Send some keys of a slot to the master of the other group.
     Migrate {
         slot: u16,
@@ -272,7 +272,7 @@ pub enum ServerCall {
 
 /// A response of a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ServerAnswer {
+pub(crate) enum ServerAnswer {
     /// It is alive.
     Pong,
     /// The number of keys that are left.
@@ -295,7 +295,7 @@ pub enum ServerAnswer {
 
 /// The replication state that a server reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ServerInfo {
+pub(crate) struct ServerInfo {
     /// Its master, if it is a replica.
     pub master: Option<Addr>,
     /// Whether the link to its master is up.
@@ -306,7 +306,7 @@ pub struct ServerInfo {
 
 /// `SENTINEL FENCE`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Fence {
+pub(crate) struct Fence {
     pub group: u32,
     /// The epoch that its master must have.
     pub epoch: Epoch,
@@ -316,7 +316,7 @@ pub struct Fence {
 
 /// A dashboard's command about the monitors of a sentinel.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SentinelCommand {
+pub(crate) enum SentinelCommand {
     /// `SENTINEL MASTERS`.
     Masters,
     /// A change of one monitor.
@@ -330,11 +330,11 @@ pub enum SentinelCommand {
 }
 
 /// The monitors of a sentinel, by name.
-pub type Monitors = BTreeMap<String, SentinelMonitored>;
+pub(crate) type Monitors = BTreeMap<String, SentinelMonitored>;
 
 /// The recipient and content of a dashboard's call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Body {
+pub(crate) enum Body {
     /// To the store.
     Store(StoreCall),
     /// To a proxy.
@@ -358,7 +358,7 @@ pub enum Body {
 
 /// The result of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub(crate) enum Answer {
     /// Of the store.
     Store(StoreAnswer),
     /// Of a proxy.
@@ -386,7 +386,7 @@ pub enum Answer {
 
 /// A call that a dashboard sends.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Ask {
+pub(crate) struct Ask {
     /// The id that the response must carry.
     pub call: u64,
     /// The timeout.
@@ -395,12 +395,12 @@ pub struct Ask {
 }
 
 /// Returns the address of the sentinel with an index.
-pub fn sentinel_addr(who: usize) -> Addr {
+pub(crate) fn sentinel_addr(who: usize) -> Addr {
     Addr::new(format!("10.0.0.{}", who + 1), SENTINEL_PORT)
 }
 
 /// Returns the index of the sentinel at an address.
-pub fn sentinel_at(addr: &str) -> Option<usize> {
+pub(crate) fn sentinel_at(addr: &str) -> Option<usize> {
     let (number, _) = addr.strip_prefix("10.0.0.")?.split_once(':')?;
     number.parse::<usize>().ok()?.checked_sub(1)
 }

@@ -10,7 +10,7 @@ use codis_cluster::progress::Progress;
 
 /// What to measure.
 #[derive(Args)]
-pub struct Bench {
+pub(super) struct Bench {
     /// Load to measure; may be given more than once [default: all].
     #[arg(long = "shape", value_name = "NAME", value_parser = Shape::named)]
     shapes: Vec<Shape>,
@@ -89,7 +89,7 @@ impl Bench {
 }
 
 /// Runs the command.
-pub async fn run(command: Bench, progress: &Progress) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(command: Bench, progress: &Progress) -> anyhow::Result<ExitCode> {
     let output = command.output;
     let results = codis_bench::run(&command.plan()?, progress).await?;
     match output {

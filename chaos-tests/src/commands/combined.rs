@@ -22,13 +22,13 @@ use codis_scenarios::combined::{self, Ending, Outcome, Script, Verdict};
 use serde::Serialize;
 
 /// The name of the random combinations.
-pub const PAIRS: &str = "pairs";
+pub(super) const PAIRS: &str = "pairs";
 /// The name of the random faults under which histories must be linearizable.
-pub const LINEARIZABLE: &str = "linearizable";
+pub(super) const LINEARIZABLE: &str = "linearizable";
 /// The name of all named combinations together.
-pub const ALL: &str = "combinations";
+pub(super) const ALL: &str = "combinations";
 /// The name of all single faults together.
-pub const SINGLES: &str = "single-faults";
+pub(super) const SINGLES: &str = "single-faults";
 /// The name of all scenarios about the return to full redundancy.
 const REDUNDANCY: &str = "redundancy";
 /// The name of all scenarios in which an order arrives after a later election.
@@ -59,7 +59,7 @@ const VERDICT_FILE: &str = "verdict.json";
 
 /// Options of the scenarios on isolated hosts. The others have only `--write-ack`.
 #[derive(Args, Clone, Default, PartialEq, Eq)]
-pub struct Selection {
+pub(super) struct Selection {
     /// For the random scenarios, such as `pairs`: a seed, or a range such as 1-200; may be given
     /// more than once [default: 1; for `crash-loop`, 1-20; for `sick`, 1-18; for `power-cut`, 1-5].
     #[arg(long, value_parser = seeds, value_name = "N[-M]")]
@@ -104,7 +104,7 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
 }
 
 /// The names and descriptions of the scenarios on isolated hosts.
-pub fn list() -> Vec<(&'static str, String)> {
+pub(super) fn list() -> Vec<(&'static str, String)> {
     let named = combined::named().into_iter().map(|it| (it.name, it.about));
     let sets = [
         (ALL, "each of the scenarios above that need root"),
@@ -163,14 +163,14 @@ struct Run {
 
 /// The results of all runs.
 #[derive(Serialize)]
-pub struct Runs {
+pub(super) struct Runs {
     runs: Vec<Run>,
 }
 
 impl Selection {
     /// Applies the options to a scenario that needs no root. With `--write-ack 0` or `1` its
     /// servers start without `codis-server-start`, so that it also runs the earliest releases.
-    pub fn apply_on_loopback(mut self, settings: &mut Settings) -> anyhow::Result<()> {
+    pub(super) fn apply_on_loopback(mut self, settings: &mut Settings) -> anyhow::Result<()> {
         if let Some(mode @ WriteAck::Replicas(_)) = self.write_ack.take() {
             settings.write_ack = mode;
             settings.uses_server_start = false;
@@ -260,7 +260,7 @@ impl Selection {
     }
 
     /// Runs each selected script `times` times, each time in a new cluster.
-    pub async fn run(
+    pub(super) async fn run(
         &self,
         name: &str,
         options: &Options,
@@ -298,7 +298,7 @@ impl Selection {
     }
 
     /// The child's side of one run.
-    pub async fn play(&self, name: &str, options: &Options) -> anyhow::Result<ExitCode> {
+    pub(super) async fn play(&self, name: &str, options: &Options) -> anyhow::Result<ExitCode> {
         let (_, script) = self.scripts(name)?.pop().context("no such scenario")?;
         let verdict = combined::run(&script, options).await?;
         let text = serde_json::to_string_pretty(&verdict)?;
@@ -403,13 +403,13 @@ impl fmt::Display for Run {
 
 impl Runs {
     /// Whether a run broke a promise.
-    pub fn has_failure(&self) -> bool {
+    pub(super) fn has_failure(&self) -> bool {
         let mut judged = self.runs.iter().filter(|run| run.verdict.is_some());
         judged.any(|run| !run.has_passed())
     }
 
     /// Whether a run could not be carried out.
-    pub fn has_error(&self) -> bool {
+    pub(super) fn has_error(&self) -> bool {
         self.runs.iter().any(|run| run.error.is_some())
     }
 }

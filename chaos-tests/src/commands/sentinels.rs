@@ -17,7 +17,7 @@ use super::{EXIT_FAIL, Output, show};
 
 /// What to do with a quorum.
 #[derive(Subcommand)]
-pub enum Sentinels {
+pub(super) enum Sentinels {
     /// Measure how long codis-sentinel and Redis Sentinel take to replace a killed and a stopped
     /// master.
     Times {
@@ -75,7 +75,7 @@ pub enum Sentinels {
 
 /// Where the labs run.
 #[derive(Args)]
-pub struct LabArgs {
+pub(super) struct LabArgs {
     /// Number of labs that run at the same time.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=32))]
     parallel: u16,
@@ -111,7 +111,7 @@ impl LabArgs {
 }
 
 /// Runs a command.
-pub async fn run(command: Sentinels, progress: &Progress) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(command: Sentinels, progress: &Progress) -> anyhow::Result<ExitCode> {
     match command {
         Sentinels::Times {
             trials,

@@ -72,7 +72,7 @@ impl fmt::Display for Status {
 }
 
 /// Asks every process of the cluster on `net`, which another program has started.
-pub async fn run(net: Net, output: Output) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(net: Net, output: Output) -> anyhow::Result<ExitCode> {
     let layout = Layout::six_hosts(net);
     let control = Control::new(layout.dashboards().map(|board| &board.addr));
     let mut members = Vec::new();

@@ -15,12 +15,12 @@ use codis_core::write_ack::WriteAck;
 /// watch a failover.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 /// `ha_replace_after`: short enough to watch a replacement, and longer than a restart.
-pub const REPLACE_AFTER: Duration = Duration::from_secs(10);
+pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const AGREE_MAX: Duration = Duration::from_secs(30);
 
 /// Starts the cluster and keeps it up until the caller drops this.
-pub async fn run(options: &Options, progress: &Progress) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(options: &Options, progress: &Progress) -> anyhow::Result<ExitCode> {
     let mut cluster = Cluster::up(options, progress).await?;
     let masters = cluster.agree(AGREE_MAX).await?;
     let leader = cluster.leader().await;

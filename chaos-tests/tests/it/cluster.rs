@@ -21,19 +21,19 @@ use crate::monitoring::prometheus::Prometheus;
 use crate::released::offered;
 
 /// One cluster at a time: two would fight for the processors and miss their deadlines.
-pub static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+pub(crate) static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 const UP_MAX: Duration = Duration::from_secs(90);
 const WRITE_TO_DB_1: &str = "redis.call('SELECT', 1) return redis.call('SET', 'k', 'v')";
 const DOWN_MAX: Duration = Duration::from_secs(40);
 
 /// A net of this test in this process.
-pub fn net(second: u8) -> Net {
+pub(crate) fn net(second: u8) -> Net {
     let third = u8::try_from(std::process::id() % 250).unwrap();
     Net::loopback(second, third)
 }
 
-pub fn options(net: Net, state: &Path) -> Options {
+pub(crate) fn options(net: Net, state: &Path) -> Options {
     Options {
         net,
         state: state.to_owned(),
@@ -248,14 +248,14 @@ fn broken(run: &Report) -> Vec<&Limit> {
 }
 
 /// `codis-drill up` as a person would run it.
-pub fn start_up(net: Net, state: &Path) -> Process {
+pub(crate) fn start_up(net: Net, state: &Path) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_codis-drill"));
     command.args(["up", "--net", &net.to_string(), "--state"]);
     command.arg(state);
     Process::start(command, &state.with_extension("out"))
 }
 
-pub async fn wait_said(up: &mut Process, words: &str) {
+pub(crate) async fn wait_said(up: &mut Process, words: &str) {
     let deadline = Instant::now() + UP_MAX;
     while !up.log().contains(words) {
         let runs = up.status().is_none();
@@ -264,7 +264,7 @@ pub async fn wait_said(up: &mut Process, words: &str) {
     }
 }
 
-pub async fn wait_end(up: &mut Process) -> Option<i32> {
+pub(crate) async fn wait_end(up: &mut Process) -> Option<i32> {
     let ended = tokio::time::timeout(DOWN_MAX, up.ended()).await;
     ended.expect("it ends in time").code()
 }
@@ -283,7 +283,7 @@ fn left_behind(state: &Path) -> Vec<String> {
     commands.collect()
 }
 
-pub async fn wait_until_none_is_left(state: &Path) {
+pub(crate) async fn wait_until_none_is_left(state: &Path) {
     let deadline = Instant::now() + DOWN_MAX;
     while !left_behind(state).is_empty() {
         assert!(Instant::now() < deadline, "{:?}", left_behind(state));

@@ -1,7 +1,7 @@
 //! What `conf` has for Prometheus, Alertmanager and Grafana.
 
 mod alertmanager;
-pub mod prometheus;
+pub(crate) mod prometheus;
 
 use std::path::Path;
 use std::process::Command;

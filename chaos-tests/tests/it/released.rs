@@ -6,7 +6,7 @@
 
 mod backups;
 mod folders;
-pub mod offered;
+pub(crate) mod offered;
 mod seals;
 mod stored;
 mod upgrade;

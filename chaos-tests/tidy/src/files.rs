@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const SKIPPED: &[&str] = &["target", ".git", "corpus", "artifacts", "tests/released"];
 
 /// A text file.
-pub struct File {
+pub(crate) struct File {
     /// From the root of the repository.
     pub path: String,
     /// Its content.
@@ -15,7 +15,7 @@ pub struct File {
 }
 
 /// All text files of the repository.
-pub struct Tree {
+pub(crate) struct Tree {
     /// The root of the repository.
     pub root: PathBuf,
     /// Sorted by path.
@@ -24,7 +24,7 @@ pub struct Tree {
 
 impl Tree {
     /// Reads every file that is text.
-    pub fn read() -> Self {
+    pub(crate) fn read() -> Self {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
         let root = here.ancestors().nth(2).unwrap().to_owned();
         let mut paths = Vec::new();
@@ -42,7 +42,7 @@ impl Tree {
     }
 
     /// Files whose name ends in one of `extensions`; an empty one stands for none.
-    pub fn with_extension<'a>(
+    pub(crate) fn with_extension<'a>(
         &'a self,
         extensions: &'a [&'a str],
     ) -> impl Iterator<Item = &'a File> {
@@ -54,7 +54,7 @@ impl Tree {
     }
 
     /// Lines of such files with their place.
-    pub fn lines<'a>(
+    pub(crate) fn lines<'a>(
         &'a self,
         extensions: &'a [&'a str],
     ) -> impl Iterator<Item = (String, &'a str)> {
@@ -80,7 +80,7 @@ fn walk(dir: &Path, state: &Path, found: &mut Vec<PathBuf>) {
 }
 
 /// Fails and names every place.
-pub fn fail_if_any(what: &str, places: impl Iterator<Item = String>) {
+pub(crate) fn fail_if_any(what: &str, places: impl Iterator<Item = String>) {
     let places: Vec<_> = places.collect();
     assert!(places.is_empty(), "{what}:\n  {}", places.join("\n  "));
 }

@@ -5,12 +5,12 @@ use toml::de::{DeTable, DeValue, Error};
 use super::files::Tree;
 
 /// Reads a TOML text.
-pub fn parse(text: &str) -> Result<DeTable<'_>, Error> {
+pub(crate) fn parse(text: &str) -> Result<DeTable<'_>, Error> {
     DeTable::parse(text).map(toml::Spanned::into_inner)
 }
 
 /// What members state by themselves and should not, one line each.
-pub fn deviations(tree: &Tree) -> Vec<String> {
+pub(crate) fn deviations(tree: &Tree) -> Vec<String> {
     let read = |path: &str| {
         let file = tree.files.iter().find(|file| file.path == path);
         let file = file.unwrap_or_else(|| panic!("{path} is missing"));

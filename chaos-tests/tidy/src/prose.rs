@@ -9,14 +9,14 @@ const GAP: char = '|';
 
 /// Text with its line breaks preserved.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Passage {
+pub(crate) struct Passage {
     /// The line of the file on which it starts, from 1.
     pub line: usize,
     pub text: String,
 }
 
 /// Returns the passages of `file` to which the word list applies.
-pub fn passages(file: &File) -> Vec<Passage> {
+pub(crate) fn passages(file: &File) -> Vec<Passage> {
     let path = file.path.as_str();
     let whole = |text| vec![Passage { line: 1, text }];
     match Path::new(path).extension().and_then(|text| text.to_str()) {

@@ -12,7 +12,7 @@ const DASHBOARD_PAGES: [&str; 2] = ["/topom", "/debug"];
 const TESTS: [&str; 3] = ["chaos-tests/", "/tests/", "/benches/"];
 
 /// `METHOD path` of every route that a daemon serves.
-pub fn served(tree: &Tree) -> BTreeSet<String> {
+pub(crate) fn served(tree: &Tree) -> BTreeSet<String> {
     let files = tree.with_extension(&["rs"]);
     let files = files.filter(|file| !TESTS.iter().any(|part| file.path.contains(part)));
     let routes = files.flat_map(|file| {
@@ -50,7 +50,7 @@ fn constant(tree: &Tree, name: &str) -> Option<String> {
 }
 
 /// `METHOD path` of every row `| METHOD | `path` | ...` of a page.
-pub fn listed(page: &str) -> BTreeSet<String> {
+pub(crate) fn listed(page: &str) -> BTreeSet<String> {
     let rows = page.lines().filter_map(|line| {
         let (method, rest) = line.strip_prefix("| ")?.split_once(" | `/")?;
         let (path, _) = rest.split_once('`')?;

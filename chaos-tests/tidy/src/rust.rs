@@ -3,7 +3,7 @@
 
 /// A function with a body of its own lines.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Function {
+pub(crate) struct Function {
     pub name: String,
     /// Of its first line, from 1.
     pub line: usize,
@@ -12,7 +12,7 @@ pub struct Function {
 }
 
 /// All functions of a source, nested ones too.
-pub fn functions(text: &str) -> Vec<Function> {
+pub(crate) fn functions(text: &str) -> Vec<Function> {
     let lines: Vec<_> = text.lines().collect();
     let mut found = Vec::new();
     for (index, line) in lines.iter().enumerate() {

@@ -3,10 +3,10 @@
 
 /// Extensions of the files that are held to the rules of texts; no extension is a script or the
 /// Makefile.
-pub const OURS: &[&str] = &["rs", "js", "sh", "toml", "md", "conf", ""];
+pub(crate) const OURS: &[&str] = &["rs", "js", "sh", "toml", "md", "conf", ""];
 
 /// Marks of unfinished work.
-pub fn leftovers() -> Vec<String> {
+pub(crate) fn leftovers() -> Vec<String> {
     [
         ("TO", "DO"),
         ("FIX", "ME"),
@@ -19,7 +19,7 @@ pub fn leftovers() -> Vec<String> {
 }
 
 /// Directories that differ between machines.
-pub fn machine_roots() -> Vec<String> {
+pub(crate) fn machine_roots() -> Vec<String> {
     ["work", "home", "root", "Users"]
         .iter()
         .map(|name| format!("/{name}/"))
@@ -27,7 +27,7 @@ pub fn machine_roots() -> Vec<String> {
 }
 
 /// Whether `line` names a file below `root`: the slash must start a path, not continue one.
-pub fn has_path_below(line: &str, root: &str) -> bool {
+pub(crate) fn has_path_below(line: &str, root: &str) -> bool {
     line.match_indices(root).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         before.is_none_or(|c| !c.is_alphanumeric() && !"._-/}".contains(c))
@@ -36,7 +36,7 @@ pub fn has_path_below(line: &str, root: &str) -> bool {
 
 /// Paths of files that a Markdown text names as code: "`", then folders and a name with an
 /// extension.
-pub fn named_files(text: &str) -> Vec<&str> {
+pub(crate) fn named_files(text: &str) -> Vec<&str> {
     let words = text.split('`').skip(1).step_by(2);
     let is_file = |word: &&str| {
         let plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);

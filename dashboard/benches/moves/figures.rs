@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// One measurement.
-pub struct Figure {
+pub(crate) struct Figure {
     name: &'static str,
     unit: &'static str,
     value: f64,
@@ -12,15 +12,15 @@ pub struct Figure {
 }
 
 impl Figure {
-    pub fn seconds(name: &'static str, time: Duration) -> Self {
+    pub(crate) fn seconds(name: &'static str, time: Duration) -> Self {
         Self::of(name, time.as_secs_f64(), " s")
     }
 
-    pub fn millis(name: &'static str, time: Duration) -> Self {
+    pub(crate) fn millis(name: &'static str, time: Duration) -> Self {
         Self::of(name, time.as_secs_f64() * 1000.0, " ms")
     }
 
-    pub const fn ratio(name: &'static str, ratio: f64) -> Self {
+    pub(crate) const fn ratio(name: &'static str, ratio: f64) -> Self {
         Self::of(name, ratio, "")
     }
 
@@ -34,7 +34,7 @@ impl Figure {
     }
 
     /// Sets its target, in its unit.
-    pub const fn at_most(mut self, target: f64) -> Self {
+    pub(crate) const fn at_most(mut self, target: f64) -> Self {
         self.target = Some(target);
         self
     }
@@ -42,7 +42,7 @@ impl Figure {
 
 /// Rows in the order of their first measurement.
 #[derive(Default)]
-pub struct Figures(Vec<Row>);
+pub(crate) struct Figures(Vec<Row>);
 
 struct Row {
     subject: &'static str,
@@ -52,7 +52,7 @@ struct Row {
 }
 
 impl Figures {
-    pub fn add(&mut self, subject: &'static str, figures: impl IntoIterator<Item = Figure>) {
+    pub(crate) fn add(&mut self, subject: &'static str, figures: impl IntoIterator<Item = Figure>) {
         for figure in figures {
             let is_same = |row: &&mut Row| row.subject == subject && row.first.name == figure.name;
             match self.0.iter_mut().find(is_same) {

@@ -16,15 +16,15 @@ const CLIENTS: u32 = 4;
 const GAP_MICROS: u64 = (1_000_000 * CLIENTS / RATE) as u64;
 
 /// Returns the next request of a client.
-pub type Command = Arc<dyn Fn(&mut SplitMix64) -> Vec<String> + Send + Sync>;
+pub(crate) type Command = Arc<dyn Fn(&mut SplitMix64) -> Vec<String> + Send + Sync>;
 
-pub struct Load(Clients<Vec<Duration>>);
+pub(crate) struct Load(Clients<Vec<Duration>>);
 
 /// The time of each request, in ascending order.
-pub struct Latency(Vec<Duration>);
+pub(crate) struct Latency(Vec<Duration>);
 
 impl Load {
-    pub fn start(proxy: &str, command: &Command) -> Self {
+    pub(crate) fn start(proxy: &str, command: &Command) -> Self {
         let command = command.clone();
         let clients = (0..CLIENTS).map(|number| (Client::connect(proxy), u64::from(number)));
         Self(Clients::start(
@@ -51,7 +51,7 @@ impl Load {
         ))
     }
 
-    pub fn stop(self) -> Latency {
+    pub(crate) fn stop(self) -> Latency {
         let mut times = self.0.stop().concat();
         times.sort_unstable();
         Latency(times)
@@ -59,12 +59,12 @@ impl Load {
 }
 
 impl Latency {
-    pub fn quantile(&self, part: f64) -> Duration {
+    pub(crate) fn quantile(&self, part: f64) -> Duration {
         self.0[((self.0.len() - 1) as f64 * part) as usize]
     }
 
     /// p50, p99 and the longest time.
-    pub fn figures(&self) -> [Figure; 3] {
+    pub(crate) fn figures(&self) -> [Figure; 3] {
         let parts = [("p50", 0.5), ("p99", 0.99), ("longest", 1.0)];
         parts.map(|(name, part)| Figure::millis(name, self.quantile(part)))
     }

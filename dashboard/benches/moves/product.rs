@@ -11,8 +11,8 @@ use codis_core::rng::SplitMix64;
 use codis_core::slot::SlotId;
 
 /// The first so many slots have keys.
-pub const SLOTS: u16 = 512;
-pub const MEMBERS: usize = 100_000;
+pub(crate) const SLOTS: u16 = 512;
+pub(crate) const MEMBERS: usize = 100_000;
 const KEYS: usize = 1_000_000;
 const VALUE_BYTES: usize = 100;
 const SETS: usize = 20;
@@ -22,7 +22,7 @@ const BATCH: usize = 1_000;
 const POLL: Duration = Duration::from_millis(10);
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-pub struct Migration {
+pub(crate) struct Migration {
     product: Product,
     program: PathBuf,
     servers: [Server; 2],
@@ -30,7 +30,7 @@ pub struct Migration {
 
 /// Processor time.
 #[derive(Clone, Copy)]
-pub struct Cpu {
+pub(crate) struct Cpu {
     pub servers: [Duration; 2],
     pub dashboard: Duration,
     pub proxy: Duration,
@@ -38,7 +38,7 @@ pub struct Cpu {
 
 impl Migration {
     /// Group 1 has all slots.
-    pub async fn start(program: &Path, is_scanned: bool) -> Self {
+    pub(crate) async fn start(program: &Path, is_scanned: bool) -> Self {
         let settings = match is_scanned {
             true => "migration_snapshot_max_memory = \"0\"",
             false => "",
@@ -54,12 +54,12 @@ impl Migration {
         }
     }
 
-    pub fn proxy_addr(&self) -> &str {
+    pub(crate) fn proxy_addr(&self) -> &str {
         self.product.data()
     }
 
     /// Writes strings and sets to group 1, and returns the keys of the strings.
-    pub fn fill(&self, is_random: bool) -> Vec<String> {
+    pub(crate) fn fill(&self, is_random: bool) -> Vec<String> {
         let names = |prefix: &'static str| {
             let moves = |key: &String| SlotId::of_key(key.as_bytes()).get() < SLOTS;
             (0..).map(move |n| format!("{prefix}:{n}")).filter(moves)
@@ -82,14 +82,14 @@ impl Migration {
     }
 
     /// Writes a sorted set to group 1.
-    pub fn fill_sorted_set(&self, key: &str) {
+    pub(crate) fn fill_sorted_set(&self, key: &str) {
         let members = (0..MEMBERS).map(|n| [n.to_string(), format!("member:{n}")]);
         write(&mut self.servers[0].client(), &["ZADD", key], members);
     }
 
     /// Returns when the records show that the slots have moved. Each poll of the statistics would
     /// take milliseconds from the processors that are measured.
-    pub async fn move_slots(&self, slots: RangeInclusive<u16>, group: u32) -> Duration {
+    pub(crate) async fn move_slots(&self, slots: RangeInclusive<u16>, group: u32) -> Duration {
         let (begun, first, last) = (Instant::now(), slots.start(), slots.end());
         let path = format!("slots/action/create-range/X/{first}/{last}/{group}");
         self.product.board.put(&path).await;
@@ -104,7 +104,7 @@ impl Migration {
     }
 
     /// Waits until outdated keys are deleted.
-    pub async fn wait_until_clean(&self) {
+    pub(crate) async fn wait_until_clean(&self) {
         let is_clean = |record: &str| !record.contains("copies");
         self.wait("ha/slot-action", is_clean).await;
     }
@@ -123,7 +123,7 @@ impl Migration {
     }
 
     /// How long the server of a group takes to list its keys. They are not looked at.
-    pub fn scan(&self, group: usize) -> Duration {
+    pub(crate) fn scan(&self, group: usize) -> Duration {
         let (mut client, begun) = (self.servers[group - 1].client(), Instant::now());
         let mut cursor = "0".to_owned();
         loop {
@@ -138,7 +138,7 @@ impl Migration {
     }
 
     /// How long a new replica takes for the data of a group, and the CPU time of both servers.
-    pub fn sync_replica(&self, group: usize) -> (Duration, Duration) {
+    pub(crate) fn sync_replica(&self, group: usize) -> (Duration, Duration) {
         let master = &self.servers[group - 1];
         let (begun, before) = (Instant::now(), of_server(master));
         let replica = self.replica_of(group);
@@ -147,14 +147,14 @@ impl Migration {
     }
 
     /// Starts a replica, and returns when it is in sync.
-    pub fn replica_of(&self, group: usize) -> Server {
+    pub(crate) fn replica_of(&self, group: usize) -> Server {
         let diskless = ["--repl-diskless-load", "swapdb"];
         let replica = Server::start_program(&self.program, free_port(), &diskless);
         replica.follow(&self.servers[group - 1]);
         replica
     }
 
-    pub fn cpu(&self) -> Cpu {
+    pub(crate) fn cpu(&self) -> Cpu {
         Cpu {
             servers: self.servers.each_ref().map(of_server),
             dashboard: of_process(&self.product.board.process),
@@ -164,7 +164,7 @@ impl Migration {
 }
 
 impl Cpu {
-    pub fn since(self, before: Self) -> Self {
+    pub(crate) fn since(self, before: Self) -> Self {
         Self {
             servers: [0, 1].map(|at| self.servers[at] - before.servers[at]),
             dashboard: self.dashboard - before.dashboard,
@@ -172,7 +172,7 @@ impl Cpu {
         }
     }
 
-    pub fn total(self) -> Duration {
+    pub(crate) fn total(self) -> Duration {
         self.servers.iter().sum::<Duration>() + self.dashboard + self.proxy
     }
 }

@@ -13,10 +13,10 @@ use super::Scale;
 use super::proxies::Proxies;
 use super::servers::Servers;
 
-pub const PRODUCT: &str = "scale";
+pub(crate) const PRODUCT: &str = "scale";
 
 /// A running dashboard.
-pub struct Dashboard {
+pub(crate) struct Dashboard {
     process: Process,
     addr: String,
     client: Client,
@@ -25,7 +25,7 @@ pub struct Dashboard {
 
 impl Dashboard {
     /// Writes the records of such a fleet and starts a dashboard on them.
-    pub async fn start(
+    pub(crate) async fn start(
         scale: &Scale,
         servers: &Servers,
         proxies: &Proxies,
@@ -53,18 +53,18 @@ impl Dashboard {
     }
 
     /// Returns the size of a response, as text.
-    pub async fn get(&self, path: &str) -> anyhow::Result<usize> {
+    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<usize> {
         raw::get(&self.addr, path).await
     }
 
-    pub async fn put(&self, path: &str) -> anyhow::Result<()> {
+    pub(crate) async fn put(&self, path: &str) -> anyhow::Result<()> {
         let path = format!("/api/topom/{path}/{}", xauth::dashboard(PRODUCT));
         self.client.put::<String>(&self.addr, &path).await?;
         Ok(())
     }
 
     /// The processor time that it has used.
-    pub fn cpu(&self) -> anyhow::Result<Duration> {
+    pub(crate) fn cpu(&self) -> anyhow::Result<Duration> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.pid()))?;
         // Behind the name, which may hold anything, come the fields from the third on.
         let (_, fields) = stat.rsplit_once(") ").context("read /proc/PID/stat")?;
@@ -76,7 +76,7 @@ impl Dashboard {
     }
 
     /// The bytes of it that are in memory.
-    pub fn resident(&self) -> anyhow::Result<u64> {
+    pub(crate) fn resident(&self) -> anyhow::Result<u64> {
         let statm = std::fs::read_to_string(format!("/proc/{}/statm", self.process.pid()))?;
         let pages: u64 = statm
             .split(' ')
@@ -92,7 +92,7 @@ mod raw {
     use tokio::net::TcpStream;
 
     /// The size of the body, which is not taken apart: that would measure us.
-    pub async fn get(addr: &str, path: &str) -> anyhow::Result<usize> {
+    pub(super) async fn get(addr: &str, path: &str) -> anyhow::Result<usize> {
         let mut stream = TcpStream::connect(addr).await?;
         let ask = format!("GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n");
         stream.write_all(ask.as_bytes()).await?;

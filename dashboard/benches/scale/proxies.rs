@@ -25,19 +25,19 @@ struct State {
 
 /// One proxy.
 #[derive(Clone, Debug)]
-pub struct Proxy {
+pub(crate) struct Proxy {
     pub addr: String,
     pub token: String,
     state: Arc<Mutex<State>>,
 }
 
 /// All of them.
-pub struct Proxies {
+pub(crate) struct Proxies {
     pub all: Vec<Proxy>,
 }
 
 impl Proxies {
-    pub async fn start(count: usize) -> anyhow::Result<Self> {
+    pub(crate) async fn start(count: usize) -> anyhow::Result<Self> {
         let mut all = Vec::new();
         for number in 0..count {
             let listener = http::bind("127.0.0.1:0").await?;
@@ -53,13 +53,13 @@ impl Proxies {
     }
 
     /// How often the proxy with the fewest slots was sent all of them.
-    pub fn rounds(&self) -> usize {
+    pub(crate) fn rounds(&self) -> usize {
         let taken = self.all.iter().map(|proxy| proxy.state().taken);
         taken.min().unwrap_or(0) / SLOTS
     }
 
     /// Waits until each was sent all slots so often.
-    pub async fn until_filled(&self, rounds: usize) -> anyhow::Result<()> {
+    pub(crate) async fn until_filled(&self, rounds: usize) -> anyhow::Result<()> {
         let deadline = Instant::now() + Duration::from_secs(120);
         while self.rounds() < rounds {
             anyhow::ensure!(Instant::now() < deadline, "proxies are not filled");
@@ -70,7 +70,7 @@ impl Proxies {
 }
 
 impl Proxy {
-    pub fn model(&self) -> model::Proxy {
+    pub(crate) fn model(&self) -> model::Proxy {
         model::Proxy {
             token: self.token.clone(),
             admin_addr: self.addr.clone(),

@@ -22,7 +22,7 @@ struct Figure {
 
 /// All figures of a run.
 #[derive(Debug, Default, Serialize)]
-pub struct Results {
+pub(crate) struct Results {
     processors: usize,
     servers: usize,
     groups: usize,
@@ -32,7 +32,7 @@ pub struct Results {
 
 impl Results {
     /// None yet, of such a fleet.
-    pub fn of(scale: &super::Scale) -> Self {
+    pub(crate) fn of(scale: &super::Scale) -> Self {
         Self {
             processors: std::thread::available_parallelism().map_or(0, usize::from),
             servers: scale.servers,
@@ -42,7 +42,13 @@ impl Results {
         }
     }
 
-    pub fn take(&mut self, name: &'static str, value: f64, unit: &'static str, aim: Option<f64>) {
+    pub(crate) fn take(
+        &mut self,
+        name: &'static str,
+        value: f64,
+        unit: &'static str,
+        aim: Option<f64>,
+    ) {
         self.figures.push(Figure {
             name,
             value,
@@ -53,14 +59,19 @@ impl Results {
     }
 
     /// Adds the ratio to each figure of another run.
-    pub fn compare_with(&mut self, baseline: &Self) {
+    pub(crate) fn compare_with(&mut self, baseline: &Self) {
         for (figure, base) in self.figures.iter_mut().zip(&baseline.figures) {
             figure.ratio = Some(figure.value / base.value);
         }
     }
 
     /// The middle and the slowest but one in a hundred of these times.
-    pub fn take_times(&mut self, names: [&'static str; 2], mut times: Vec<Duration>, aim: f64) {
+    pub(crate) fn take_times(
+        &mut self,
+        names: [&'static str; 2],
+        mut times: Vec<Duration>,
+        aim: f64,
+    ) {
         times.sort();
         let millis = |at: usize| times.get(at).map_or(0.0, |time| time.as_secs_f64() * 1e3);
         let (middle, last) = (times.len() / 2, times.len() * 99 / 100);
@@ -70,7 +81,7 @@ impl Results {
     }
 
     /// Prints them.
-    pub fn print(&self, as_json: bool) {
+    pub(crate) fn print(&self, as_json: bool) {
         if as_json {
             let text = codis_core::json::encode(self);
             println!("{}", String::from_utf8_lossy(&text));
@@ -96,7 +107,7 @@ impl Results {
     }
 
     /// How many are far off what they should be.
-    pub fn absurd(&self) -> usize {
+    pub(crate) fn absurd(&self) -> usize {
         let is_absurd =
             |figure: &&Figure| figure.aim.is_some_and(|aim| figure.value > aim * TOLERANCE);
         self.figures.iter().filter(is_absurd).count()

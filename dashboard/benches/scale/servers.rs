@@ -9,7 +9,7 @@ use codis_core::resp::Value;
 use tokio::time::Instant;
 
 /// All servers.
-pub struct Servers {
+pub(crate) struct Servers {
     pub addrs: Vec<String>,
     _fakes: Vec<Fake>,
     /// The numbers of the servers that have received `INFO`.
@@ -17,7 +17,7 @@ pub struct Servers {
 }
 
 impl Servers {
-    pub fn start(count: usize) -> Self {
+    pub(crate) fn start(count: usize) -> Self {
         let asked: Arc<Mutex<BTreeSet<usize>>> = Arc::default();
         let server = |number| {
             let (info, asked) = (bulk(&info(number)), asked.clone());
@@ -41,7 +41,7 @@ impl Servers {
     }
 
     /// Waits until the dashboard has polled each server.
-    pub async fn until_asked(&self) -> anyhow::Result<()> {
+    pub(crate) async fn until_asked(&self) -> anyhow::Result<()> {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             let asked = self

@@ -14,7 +14,7 @@ use crate::base::failure::Failure;
 use crate::operations::rebalance::{self, By, Goal};
 
 /// Returns the routes of migrations.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/slots/action/create/{xauth}/{sid}/{gid}", put(create))
         .route(

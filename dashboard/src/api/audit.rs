@@ -16,7 +16,7 @@ use crate::term::audit::{Entry, Of, RECENT_MAX};
 const SHOWN: usize = 100;
 
 /// Returns the routes of the audit log.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/audit/{xauth}", get(newest))
         .route("/audit/{xauth}/{n}", get(newest))

@@ -21,7 +21,7 @@ use crate::term::state::Audit;
 const WORDS_MAX: usize = 256;
 
 /// Counts a request by the status of its response.
-pub async fn counted(State(app): State<App>, request: Request, next: Next) -> Response {
+pub(crate) async fn counted(State(app): State<App>, request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let response = next.run(request).await;
     app.counters().answered(&method, response.status());
@@ -29,7 +29,7 @@ pub async fn counted(State(app): State<App>, request: Request, next: Next) -> Re
 }
 
 /// Records a request that may change something, with its result. Adds the outcome to the response.
-pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Response {
+pub(crate) async fn audited(State(app): State<App>, request: Request, next: Next) -> Response {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     if reads || request.extensions().get::<MatchedPath>().is_none() {
         return next.run(request).await;
@@ -66,7 +66,7 @@ pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Re
 }
 
 /// Returns the caller and the description of a request.
-pub fn audit_of(parts: &Parts) -> Audit {
+pub(crate) fn audit_of(parts: &Parts) -> Audit {
     Audit {
         who: who(parts),
         what: what(parts),
@@ -135,7 +135,7 @@ fn shortened(text: &str) -> String {
 }
 
 /// Returns true if the query sets `force` to a non-zero integer.
-pub fn is_forced(query: Option<&str>) -> Result<bool, Failure> {
+pub(crate) fn is_forced(query: Option<&str>) -> Result<bool, Failure> {
     let pairs = query.unwrap_or_default().split('&');
     let mut pairs = pairs.filter_map(|pair| pair.split_once('='));
     let Some((_, value)) = pairs.find(|(name, _)| *name == "force") else {

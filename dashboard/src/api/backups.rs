@@ -12,14 +12,14 @@ use crate::base::failure::Failure;
 use crate::watchers::backups::{self, targets};
 
 /// Returns the routes that a backup calls all the time, and so are not audited.
-pub fn queries() -> Router<App> {
+pub(crate) fn queries() -> Router<App> {
     Router::new()
         .route("/backup/cut/{xauth}", post(cut))
         .route("/backup/cuts/{xauth}", post(cuts))
 }
 
 /// Returns the other routes.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/backup/forget/{xauth}/{target}", put(forget))
         .route("/backup/saved/{xauth}", put(saved))

@@ -18,7 +18,7 @@ use crate::term::state::Audit;
 
 /// A call with a valid `xauth`, if its route requires one.
 #[derive(Debug)]
-pub struct Authorized {
+pub(super) struct Authorized {
     pub app: App,
     pub audit: Audit,
     parameters: BTreeMap<String, String>,
@@ -26,7 +26,7 @@ pub struct Authorized {
 
 /// A valid call to a dashboard that is online.
 #[derive(Debug)]
-pub struct Call {
+pub(super) struct Call {
     pub context: Arc<Context>,
     pub authorized: Authorized,
     /// How long the call waits for the proxies to confirm slots.
@@ -36,7 +36,7 @@ pub struct Call {
 
 impl Authorized {
     /// Returns a parameter as text.
-    pub fn text(&self, name: &str) -> Result<&str, Failure> {
+    pub(super) fn text(&self, name: &str) -> Result<&str, Failure> {
         let value = self.parameters.get(name).map(String::as_str);
         value
             .filter(|_| name == "addr")
@@ -47,26 +47,26 @@ impl Authorized {
     }
 
     /// Returns a parameter as an integer.
-    pub fn integer(&self, name: &str) -> Result<i64, Failure> {
+    pub(crate) fn integer(&self, name: &str) -> Result<i64, Failure> {
         self.text(name)?
             .parse()
             .map_err(|_| Failure::new(format!("invalid {name}")))
     }
 
     /// Returns a parameter as a boolean: any non-zero integer is true.
-    pub fn flag(&self, name: &str) -> Result<bool, Failure> {
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, Failure> {
         Ok(self.integer(name)? != 0)
     }
 }
 
 impl Call {
     /// Returns the id of a group that should exist.
-    pub fn group(&self) -> Result<u32, Failure> {
+    pub(super) fn group(&self) -> Result<u32, Failure> {
         Ok(codis_topom::edit::group_id(self.integer("gid")?)?)
     }
 
     /// Like [`Self::group`]; 0 stands for all groups.
-    pub fn group_or_all(&self) -> Result<Option<u32>, Failure> {
+    pub(crate) fn group_or_all(&self) -> Result<Option<u32>, Failure> {
         (self.integer("gid")? != 0)
             .then(|| self.group())
             .transpose()
@@ -74,12 +74,12 @@ impl Call {
 
     /// Returns warnings about what a change would break. With `?check=1` that is an error instead;
     /// the tools of Codis 3.2 do not send it.
-    pub fn judge(&self, change: impl FnOnce(&mut Product)) -> Result<Vec<String>, Failure> {
+    pub(crate) fn judge(&self, change: impl FnOnce(&mut Product)) -> Result<Vec<String>, Failure> {
         self.accept(crate::operations::hosts::harms(&self.context, change))
     }
 
     /// Like [`Self::judge`], for harms that are known.
-    pub fn accept(&self, harms: Vec<String>) -> Result<Vec<String>, Failure> {
+    pub(crate) fn accept(&self, harms: Vec<String>) -> Result<Vec<String>, Failure> {
         match self.is_checked && !harms.is_empty() {
             false => Ok(harms),
             true => Err(Failure::new(format!(
@@ -90,7 +90,7 @@ impl Call {
     }
 
     /// Returns the caller, for the audit log.
-    pub fn audit(&self) -> Audit {
+    pub(super) fn audit(&self) -> Audit {
         self.authorized.audit.clone()
     }
 }

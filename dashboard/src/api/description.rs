@@ -18,7 +18,7 @@ use crate::term::context::Context;
 use crate::term::state::Audit;
 
 /// Returns these routes.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/description/{xauth}", get(read))
         .route("/description/{xauth}/{expected}", put(replace))

@@ -20,7 +20,7 @@ use crate::operations::{maintenance, promote};
 const INFO_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the routes of groups.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/group/create/{xauth}/{gid}", put(create))
         .route("/group/remove/{xauth}/{gid}", put(remove))

@@ -9,7 +9,7 @@ use crate::base::config::Settings;
 
 /// Returns the guard of the API. Host names in the records are allowed, because the operator chose
 /// them.
-pub fn guard(settings: &Settings, host_admin: Option<&str>, app: &App) -> Guard {
+pub(crate) fn guard(settings: &Settings, host_admin: Option<&str>, app: &App) -> Guard {
     let asked = app.clone();
     Guard::new(&settings.admin_auth, &settings.admin_hosts)
         .with_address(&settings.admin_addr)

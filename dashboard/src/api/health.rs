@@ -35,14 +35,14 @@ pub(super) struct Options {
 pub(super) type Given = Result<Query<Options>, QueryRejection>;
 
 /// Pages below the root.
-pub fn pages() -> Router<App> {
+pub(crate) fn pages() -> Router<App> {
     Router::new()
         .route("/topom/status", get(status))
         .route("/topom/series", get(series))
 }
 
 /// Calls below `/api/topom`.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/slowlog/{xauth}", get(slow_log))
         .route("/findings/ack/{xauth}/{id}", put(acknowledge))

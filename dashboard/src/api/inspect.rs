@@ -13,7 +13,7 @@ use crate::base::failure::Failure;
 use crate::operations::{inspect, key_search, rebalance};
 
 /// Returns the routes that change nothing, and so are not audited.
-pub fn queries() -> Router<App> {
+pub(crate) fn queries() -> Router<App> {
     Router::new()
         .route("/keys/hot/{xauth}", post(hot_keys))
         .route("/keys/find/{xauth}", post(find_key))
@@ -25,7 +25,7 @@ pub fn queries() -> Router<App> {
 }
 
 /// Returns the other routes.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/keys/scan/{xauth}/{gid}", put(scan))
         .route("/keys/cancel-scan/{xauth}", put(cancel_scan))

@@ -15,7 +15,7 @@ use crate::term::probes::FAILURES_HEADER;
 use crate::term::standby::{LEADER_PATH, OFFER_HEADER, STANDBY_HEADER, Who};
 
 /// Returns the routes of leadership.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new().route(LEADER_PATH, get(who))
 }
 
@@ -47,7 +47,7 @@ async fn who(State(app): State<App>, headers: HeaderMap) -> Reply {
 
 /// Routes a call to the leader, unless it concerns this process. A call in flight is cancelled when
 /// the term ends, because this dashboard may no longer act on it.
-pub async fn by_role(State(app): State<App>, request: Request, next: Next) -> Response {
+pub(crate) async fn by_role(State(app): State<App>, request: Request, next: Next) -> Response {
     if is_own(request.uri().path()) {
         return next.run(request).await;
     }

@@ -13,7 +13,7 @@ use serde_json::Value;
 /// Entries that each have a unique slot id.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Vec<Value>")]
-pub struct Mappings(pub Vec<SlotMapping>);
+pub(crate) struct Mappings(pub Vec<SlotMapping>);
 
 #[derive(Deserialize)]
 struct Entry {

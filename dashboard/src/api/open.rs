@@ -10,7 +10,7 @@ use super::{App, Reply};
 use crate::watchers::{sentinels, stats};
 
 /// Pages below the root.
-pub fn pages() -> Router<App> {
+pub(crate) fn pages() -> Router<App> {
     Router::new()
         .route("/topom", get(overview))
         .route("/topom/model", get(model))
@@ -21,7 +21,7 @@ pub fn pages() -> Router<App> {
 }
 
 /// Calls below `/api/topom`.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/model", get(model))
         .route("/stats/{xauth}", get(statistics))

@@ -17,7 +17,7 @@ use crate::base::failure::Failure;
 use crate::operations::{hosts, server_settings};
 
 /// Returns these routes.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/server/allowed/{xauth}", get(allowed))
         .route("/server/set/{xauth}/{gid}/{name}/{text}", put(set))

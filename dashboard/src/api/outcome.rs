@@ -59,12 +59,12 @@ const FENCED_MAX: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Returns the route that waits for the proxies.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new().route("/confirm/{xauth}", get(confirm))
 }
 
 /// Returns the outcome of the request `what`, which has succeeded.
-pub async fn of_success(app: &App, what: &str, traces: Traces) -> (Outcome, Option<Code>) {
+pub(crate) async fn of_success(app: &App, what: &str, traces: Traces) -> (Outcome, Option<Code>) {
     let is_among = |routes: &[&str]| routes.iter().any(|route| what.starts_with(route));
     let have_all = async || {
         let context = app.leading()?;

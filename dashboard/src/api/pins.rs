@@ -10,7 +10,7 @@ use super::{App, Reply, done};
 use crate::base::failure::Failure;
 
 /// Returns the routes of pins.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/db/pin/{xauth}/{dbs}", put(pin))
         .route("/db/unpin/{xauth}/{dbs}", put(unpin))

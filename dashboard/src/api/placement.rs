@@ -11,7 +11,7 @@ use super::{App, Reply, warned};
 use crate::operations::{hosts, spares};
 
 /// Returns these routes.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/host/zone/{xauth}/{host}", put(set_zone))
         .route("/host/zone/{xauth}/{host}/{zone}", put(set_zone))

@@ -8,7 +8,7 @@ use super::{App, Reply, done};
 use crate::base::failure::Kind;
 
 /// Returns the routes of proxies.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/proxy/create/{xauth}/{addr}", put(create))
         .route("/proxy/online/{xauth}/{addr}", put(online))

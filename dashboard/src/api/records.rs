@@ -12,14 +12,14 @@ use crate::operations::recover;
 use crate::peers::witnesses;
 
 /// The routes below `/api/topom` that change the records.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/records/recover/{xauth}", put(recover))
         .route("/records/keep/{xauth}", put(keep))
 }
 
 /// The route by which a proxy that no dashboard calls offers itself as a witness.
-pub fn queries() -> Router<App> {
+pub(crate) fn queries() -> Router<App> {
     Router::new().route("/records/witness/{xauth}/{addr}", post(witness))
 }
 

@@ -18,7 +18,7 @@ use codis_runtime::peer::Peer;
 const INFO_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the routes of sentinels.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/sentinels/add/{xauth}/{addr}", put(add))
         .route("/sentinels/del/{xauth}/{addr}/{force}", put(del))

@@ -15,7 +15,7 @@ use crate::operations::groups;
 use crate::peers::slot_copies;
 
 /// Returns the routes of slots.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/slots/assign/{xauth}", put(assign))
         .route("/slots/assign/{xauth}/offline", put(offline))

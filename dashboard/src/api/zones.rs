@@ -13,7 +13,7 @@ use crate::base::failure::Failure;
 use crate::operations::zones;
 
 /// Returns these routes.
-pub fn routes() -> Router<App> {
+pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/zone/role/{xauth}/{zone}/{role}", put(assign))
         .route("/zone/switch/{xauth}/{zone}", put(switch))

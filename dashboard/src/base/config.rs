@@ -17,9 +17,9 @@ mod span_or_off;
 mod validate;
 mod write_ack;
 
-pub use ha_lease::HaLease;
-pub use refused_after::RefusedAfter;
-pub use span_or_off::{BacklogSpan, ReplaceAfter, UncleanAfter, UnreachableAfter};
+pub(crate) use ha_lease::HaLease;
+pub(crate) use refused_after::RefusedAfter;
+pub(crate) use span_or_off::{BacklogSpan, ReplaceAfter, UncleanAfter, UnreachableAfter};
 
 use validate::{
     coordinator_name, credentials, host_names, listen_addr, not_empty, one_line, one_word,
@@ -42,7 +42,7 @@ const USUAL_TIMEOUT_MAX: TimeSpan = TimeSpan::from_secs(3600);
 /// How keys migrate between groups of codis-server 3.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum MigrationMethod {
+pub(crate) enum MigrationMethod {
     /// Requests for the slot wait while a key migrates.
     Sync,
     /// Reads and small writes continue while a key migrates.
@@ -53,7 +53,7 @@ impl MigrationMethod {
     const NAMES: &[(&str, Self)] = &[("sync", Self::Sync), ("semi-async", Self::SemiAsync)];
 
     /// Returns the number that identifies this method to proxies.
-    pub const fn forward_method(self) -> u8 {
+    pub(crate) const fn forward_method(self) -> u8 {
         match self {
             Self::Sync => 0,
             Self::SemiAsync => 1,
@@ -190,7 +190,7 @@ codis_runtime::settings! {
 
 impl Settings {
     /// Returns the credentials for the sentinels.
-    pub fn sentinel_login(&self) -> Login {
+    pub(crate) fn sentinel_login(&self) -> Login {
         Login {
             user: self.sentinel_auth_user.clone(),
             password: self.sentinel_auth_pass.clone(),
@@ -201,7 +201,7 @@ impl Settings {
     ///
     /// # Errors
     /// Returns all problems of the document at once.
-    pub fn read(mut document: Document) -> Result<Self, Problems> {
+    pub(crate) fn read(mut document: Document) -> Result<Self, Problems> {
         let mut s = Self::default();
         let d = &mut document;
         s.read_keys(d);
@@ -235,7 +235,7 @@ impl Settings {
     }
 
     /// Returns the settings by their names in the file, without passwords.
-    pub fn shown(&self) -> serde_json::Value {
+    pub(crate) fn shown(&self) -> serde_json::Value {
         let mut shown = serde_json::to_value(self).unwrap_or_default();
         shown["proxy_write_ack"] =
             serde_json::json!(self.write_ack().unwrap_or(defaults::WRITE_ACK));
@@ -246,7 +246,7 @@ impl Settings {
     ///
     /// # Errors
     /// No store is named, and that directory has no records of the product.
-    pub fn check_store(&self) -> anyhow::Result<()> {
+    pub(crate) fn check_store(&self) -> anyhow::Result<()> {
         let (root, product) = (&self.coordinator_addr, &self.product_name);
         anyhow::ensure!(
             self.names_store || FileSystem::has(root, &paths::product(product)),

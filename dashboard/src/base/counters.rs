@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
-pub use leadership::{Forwarded, Forwards, Refusals, RefusedBy};
+pub(crate) use leadership::{Forwarded, Forwards, Refusals, RefusedBy};
 
 /// The labels of an HTTP request. Their values are a fixed set, so callers cannot create arbitrary
 /// series.
@@ -27,7 +27,7 @@ struct Operation {
 
 /// A histogram of change durations, with buckets that double from 1 ms to 32 s.
 #[derive(Clone, Debug)]
-pub struct Durations(Histogram);
+pub(crate) struct Durations(Histogram);
 
 impl Default for Durations {
     fn default() -> Self {
@@ -37,14 +37,14 @@ impl Default for Durations {
 
 impl Durations {
     /// Records one duration.
-    pub fn observe(&self, seconds: f64) {
+    pub(crate) fn observe(&self, seconds: f64) {
         self.0.observe(seconds);
     }
 }
 
 /// The counters of the dashboard. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Counters {
+pub(crate) struct Counters {
     /// Changes stored.
     pub edits: Counter,
     /// Changes that the store refused.
@@ -77,7 +77,7 @@ pub struct Counters {
 
 impl Counters {
     /// Creates the counters and registers them with `metrics`.
-    pub fn register(metrics: &Metrics) -> Self {
+    pub(crate) fn register(metrics: &Metrics) -> Self {
         let counters = Self::default();
         metrics.counters(counters.unlabeled());
         metrics.register(|registry| {
@@ -149,7 +149,7 @@ impl Counters {
     }
 
     /// Counts a request that was answered.
-    pub fn answered(&self, method: &Method, status: StatusCode) {
+    pub(crate) fn answered(&self, method: &Method, status: StatusCode) {
         let method = match *method {
             Method::GET => "GET",
             Method::HEAD => "HEAD",
@@ -166,7 +166,7 @@ impl Counters {
     }
 
     /// Counts a failed read of the records.
-    pub fn load_failed(&self) {
+    pub(crate) fn load_failed(&self) {
         let operation = "load";
         self.store_errors
             .get_or_create(&Operation { operation })
@@ -174,7 +174,7 @@ impl Counters {
     }
 
     /// Counts a failed commit.
-    pub fn write_failed(&self) {
+    pub(crate) fn write_failed(&self) {
         let operation = "write";
         self.store_errors
             .get_or_create(&Operation { operation })

@@ -8,7 +8,7 @@ use codis_topom::Refusal;
 /// An error whose text is returned to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{cause}")]
-pub struct Failure {
+pub(crate) struct Failure {
     cause: String,
     kind: Kind,
     warnings: Vec<String>,
@@ -46,12 +46,12 @@ pub(crate) struct Traces {
 }
 
 impl Kind {
-    pub const fn undone_if(is_undone: bool) -> Self {
+    pub(crate) const fn undone_if(is_undone: bool) -> Self {
         if is_undone { Self::Undone } else { Self::Other }
     }
 
     /// Returns the outcome of a request that has failed in this way.
-    pub fn outcome(self, traces: Traces) -> (Outcome, Option<Code>) {
+    pub(crate) fn outcome(self, traces: Traces) -> (Outcome, Option<Code>) {
         match self {
             Self::Deposed => (Outcome::Unknown, Some(Code::Deposed)),
             _ if traces.may_have_stored => (Outcome::Unknown, None),
@@ -67,7 +67,7 @@ impl Kind {
     }
 
     /// Returns a failure of this kind with the text `cause`.
-    pub fn failure(self, cause: impl Into<String>) -> Failure {
+    pub(crate) fn failure(self, cause: impl Into<String>) -> Failure {
         Failure {
             cause: cause.into(),
             kind: self,
@@ -78,12 +78,12 @@ impl Kind {
 
 impl Failure {
     /// Creates a failure with the text `cause`.
-    pub fn new(cause: impl Into<String>) -> Self {
+    pub(crate) fn new(cause: impl Into<String>) -> Self {
         Kind::Other.failure(cause)
     }
 
     /// Returns the failure for a caller that lacks the product's secret.
-    pub fn wrong_xauth() -> Self {
+    pub(crate) fn wrong_xauth() -> Self {
         Self::new("invalid xauth, please check product name & auth")
     }
 

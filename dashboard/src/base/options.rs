@@ -11,7 +11,7 @@ use codis_runtime::daemon::Common;
     disable_version_flag = true,
     group(ArgGroup::new("coordinator").args(codis_coordinator::flag_names()))
 )]
-pub struct Options {
+pub(crate) struct Options {
     /// Worker threads, at most 1024 (default, or 0: one per CPU)
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub ncpu: Option<i64>,

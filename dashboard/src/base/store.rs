@@ -26,7 +26,7 @@ use health::Health;
 
 /// Reads and writes the records of a product.
 #[derive(Clone, Debug)]
-pub struct Store {
+pub(crate) struct Store {
     coordinator: codis_coordinator::Shared,
     product: String,
     fence: Option<Fence>,
@@ -39,7 +39,7 @@ pub struct Store {
 
 /// The condition of a leader's writes.
 #[derive(Clone, Debug)]
-pub struct Fence {
+pub(crate) struct Fence {
     /// The path of the leader record.
     pub path: String,
     /// The record's value while this dashboard leads.
@@ -50,7 +50,7 @@ pub struct Fence {
 /// cause is for the log.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{text}")]
-pub struct Error {
+pub(crate) struct Error {
     text: String,
     /// The error of the store or of the decoder.
     pub cause: String,
@@ -59,14 +59,14 @@ pub struct Error {
 
 impl Error {
     /// Returns true if the write was refused because another dashboard leads.
-    pub const fn is_fenced(&self) -> bool {
+    pub(crate) const fn is_fenced(&self) -> bool {
         self.fenced
     }
 }
 
 impl Store {
     /// Opens the records of `product`. A leader passes the `fence` that guards its writes.
-    pub fn new(
+    pub(crate) fn new(
         coordinator: codis_coordinator::Shared,
         product: &str,
         fence: Option<Fence>,
@@ -109,7 +109,7 @@ impl Store {
     ///
     /// # Errors
     /// A record cannot be read or decoded, a restore is incomplete, or another dashboard leads.
-    pub async fn load(&self) -> Result<Records, Error> {
+    pub(crate) async fn load(&self) -> Result<Records, Error> {
         if self.fence.is_some() {
             self.refuse_what_is_half_restored().await?;
             self.check_fence().await?;
@@ -182,7 +182,7 @@ impl Store {
     ///
     /// # Errors
     /// The store failed. A large edit may still be completed by the next [`Store::load`].
-    pub async fn commit(&self, changes: &[Change]) -> Result<(), Error> {
+    pub(crate) async fn commit(&self, changes: &[Change]) -> Result<(), Error> {
         let writes = changes.iter().filter_map(|it| Some((self.path(it)?, it)));
         let batch = Batch::of(writes, value);
         if batch.is_empty() {
@@ -217,7 +217,7 @@ impl Store {
     ///
     /// # Errors
     /// The record cannot be read or decoded.
-    pub async fn stopped_moves<T: DeserializeOwned + Default>(&self) -> Result<T, Error> {
+    pub(crate) async fn stopped_moves<T: DeserializeOwned + Default>(&self) -> Result<T, Error> {
         let path = self.stopped_moves_path();
         Ok(self
             .read(&path, "ha stopped-moves")
@@ -229,7 +229,10 @@ impl Store {
     ///
     /// # Errors
     /// The store failed.
-    pub async fn put_stopped_moves<T: Serialize>(&self, record: Option<&T>) -> Result<(), Error> {
+    pub(crate) async fn put_stopped_moves<T: Serialize>(
+        &self,
+        record: Option<&T>,
+    ) -> Result<(), Error> {
         let (path, value) = (self.stopped_moves_path(), record.map(json::encode));
         let write = Write {
             path: &path,
@@ -374,7 +377,7 @@ fn decode<T: DeserializeOwned>(path: &str, kind: &str, text: &[u8]) -> Result<T,
 }
 
 /// Returns the error for a failed read of records of this `kind`.
-pub fn load_failed(kind: &str, cause: impl ToString) -> Error {
+pub(crate) fn load_failed(kind: &str, cause: impl ToString) -> Error {
     Error {
         text: format!("store: load {kind} failed"),
         cause: cause.to_string(),
@@ -383,7 +386,7 @@ pub fn load_failed(kind: &str, cause: impl ToString) -> Error {
 }
 
 /// Encodes the record that a change writes. Returns `None` if it writes none or deletes one.
-pub fn value(change: &Change) -> Option<Vec<u8>> {
+pub(crate) fn value(change: &Change) -> Option<Vec<u8>> {
     match change {
         Change::PutSlot(slot) => Some(json::encode(slot)),
         Change::PutGroup(group) => Some(json::encode(group)),

@@ -6,7 +6,7 @@ use tokio::task::{AbortHandle, JoinHandle};
 
 /// Tasks by key. A task is aborted when its key is removed or this value is dropped.
 #[derive(Debug)]
-pub struct Keyed<K: Ord> {
+pub(crate) struct Keyed<K: Ord> {
     tasks: BTreeMap<K, AbortHandle>,
 }
 
@@ -20,7 +20,7 @@ impl<K: Ord> Default for Keyed<K> {
 
 impl<K: Ord + Clone> Keyed<K> {
     /// Starts a task for each wanted key that has no running one, and aborts those of other keys.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         wanted: impl IntoIterator<Item = K>,
         mut start: impl FnMut(K) -> JoinHandle<()>,

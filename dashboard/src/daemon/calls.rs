@@ -35,7 +35,7 @@ const GRACE: Duration = Duration::from_millis(100);
 
 /// The state that calls share.
 #[derive(Debug)]
-pub struct Caller {
+pub(crate) struct Caller {
     context: Arc<Context>,
     proxies: proxies::Kept,
     sources: migrate::Connections,
@@ -47,7 +47,7 @@ pub struct Caller {
 
 impl Caller {
     /// Creates the caller of a term.
-    pub fn new(context: Arc<Context>) -> Self {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
         Self {
             proxies: proxies::Kept::default(),
             sources: migrate::Connections::new(&context.settings),
@@ -60,7 +60,7 @@ impl Caller {
     }
 
     /// Makes a call, and passes its answer to the machine.
-    pub async fn make(self: Arc<Self>, id: u64, limit: Duration, call: Call) {
+    pub(crate) async fn make(self: Arc<Self>, id: u64, limit: Duration, call: Call) {
         // Boxed, so that the futures that contain this one stay small and quick to compile.
         let answer: BoxFuture<'_, Answer> = Box::pin(self.answer((id, limit), call));
         // A job waits for each answer, so a call that panics must have one too.

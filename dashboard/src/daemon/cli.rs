@@ -9,7 +9,7 @@ use codis_runtime::tls::Role;
 use crate::base::config::Settings;
 use crate::daemon::run;
 
-pub use crate::base::options::Options;
+pub(crate) use crate::base::options::Options;
 
 /// The commented settings that `--default-config` prints.
 const DEFAULT_CONFIG: &str = include_str!("../../../conf/dashboard.toml");
@@ -34,7 +34,7 @@ pub fn main() -> ExitCode {
 ///
 /// # Errors
 /// Returns all problems of the settings at once.
-pub fn settings(options: &Options) -> anyhow::Result<Settings> {
+pub(crate) fn settings(options: &Options) -> anyhow::Result<Settings> {
     let mut document = options.common.document()?;
     let mut secrets = vec![
         (

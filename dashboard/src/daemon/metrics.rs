@@ -42,7 +42,7 @@ struct ClusterMetrics {
 }
 
 /// Registers a collector that exports the state of the cluster that `app` leads.
-pub fn watch(metrics: &Metrics, app: App) {
+pub(crate) fn watch(metrics: &Metrics, app: App) {
     let collector = Box::new(ClusterMetrics { app });
     metrics.register(|registry| registry.register_collector(collector));
 }

@@ -52,7 +52,7 @@ const MIGRATE_GRACE: Duration = Duration::from_secs(5);
 
 /// The components of a dashboard.
 #[derive(Debug)]
-pub struct Parts {
+pub(crate) struct Parts {
     /// The settings.
     pub settings: Settings,
     /// The record that identifies this dashboard.
@@ -68,7 +68,7 @@ pub struct Parts {
 }
 
 /// Drives one [`Dashboard`].
-pub struct Owner {
+pub(crate) struct Owner {
     parts: Parts,
     app: App,
     leads: watch::Sender<bool>,
@@ -104,7 +104,7 @@ pub struct Owner {
 
 impl Owner {
     /// Creates a dashboard that is not the leader yet. `leads` receives each change of leadership.
-    pub fn new(parts: Parts, app: App, leads: watch::Sender<bool>) -> Self {
+    pub(crate) fn new(parts: Parts, app: App, leads: watch::Sender<bool>) -> Self {
         let (sender, messages) = mpsc::channel(QUEUE_MAX);
         // The standard library seeds each hasher from the operating system.
         let new_id = ProductId(RandomState::new().hash_one(&parts.model.token));
@@ -147,7 +147,7 @@ impl Owner {
     ///
     /// The task fails if a background task ends: a dashboard that looks alive but does nothing is
     /// worse than none.
-    pub fn start(self, shutdown: Shutdown) -> JoinHandle<anyhow::Result<()>> {
+    pub(crate) fn start(self, shutdown: Shutdown) -> JoinHandle<anyhow::Result<()>> {
         tokio::spawn(async move { self.run(&shutdown).await })
     }
 

@@ -30,7 +30,7 @@ use crate::term::standby::Standby;
 ///
 /// # Errors
 /// It could not start: the port or the store. Or a part of it broke later.
-pub async fn run(
+pub(crate) async fn run(
     settings: Settings,
     options: Options,
     log: telemetry::Handle,

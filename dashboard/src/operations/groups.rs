@@ -26,7 +26,7 @@ const LATE_MAX: Duration = Duration::from_secs(2 * WAIT_SECONDS_MAX);
 
 /// A server and where it goes.
 #[derive(Clone, Debug)]
-pub struct NewServer {
+pub(crate) struct NewServer {
     /// The group.
     pub group: u32,
     /// Its address.
@@ -38,7 +38,7 @@ pub struct NewServer {
 /// Adds a server that answers as a Redis server, and returns warnings for the operator. `force`
 /// overrides the findings that do not rule the server out, and accepts another process in place of
 /// a server of the group that has an id.
-pub async fn add_server(
+pub(crate) async fn add_server(
     context: &Context,
     audit: Audit,
     to: NewServer,
@@ -100,12 +100,12 @@ pub(crate) fn kind_of_refusal(findings: &[Finding]) -> Kind {
 }
 
 /// Sends every proxy the slots of a group again, then clears its mark.
-pub async fn resync(context: &Context, audit: Audit, group: u32) -> Result<(), Failure> {
+pub(crate) async fn resync(context: &Context, audit: Audit, group: u32) -> Result<(), Failure> {
     resync_within(context, audit, vec![group], WAIT_MAX).await
 }
 
 /// Like [`resync`], for all groups at once.
-pub async fn resync_all(context: &Context, audit: Audit) -> Result<(), Failure> {
+pub(crate) async fn resync_all(context: &Context, audit: Audit) -> Result<(), Failure> {
     let groups = context
         .state
         .cluster()
@@ -159,7 +159,11 @@ async fn mark_synced(state: &State, audit: Audit, groups: Vec<u32>) -> Result<()
 ///
 /// # Errors
 /// It names the first one that does not. It is sent them as soon as it answers.
-pub async fn settled(context: &Context, slots: &[u16], revision: u64) -> Result<(), Failure> {
+pub(crate) async fn settled(
+    context: &Context,
+    slots: &[u16],
+    revision: u64,
+) -> Result<(), Failure> {
     settled_within(context, slots, revision, WAIT_MAX).await
 }
 
@@ -167,7 +171,7 @@ pub async fn settled(context: &Context, slots: &[u16], revision: u64) -> Result<
 ///
 /// # Errors
 /// As [`settled`].
-pub async fn settled_within(
+pub(crate) async fn settled_within(
     context: &Context,
     slots: &[u16],
     revision: u64,

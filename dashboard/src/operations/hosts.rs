@@ -106,7 +106,7 @@ pub(crate) fn harms(context: &Context, change: impl FnOnce(&mut Product)) -> Vec
 }
 
 /// Checks and records a drain, and waits for its effects. Returns warnings.
-pub async fn drain(
+pub(crate) async fn drain(
     context: &Context,
     audit: Audit,
     (host, note): (String, String),
@@ -162,7 +162,10 @@ pub(crate) fn is_known(context: &Context, host: &str) -> bool {
 
 /// Refuses to move a master that serves to a drained host, or to a zone that it would leave again.
 /// Refuses to replace a lost one by an empty server, if a standby may have keys.
-pub fn check_promotion(context: &Context, (group, server): &(u32, String)) -> Result<(), Failure> {
+pub(crate) fn check_promotion(
+    context: &Context,
+    (group, server): &(u32, String),
+) -> Result<(), Failure> {
     let cluster = context.state.cluster();
     let is_drained = |addr| cluster.maintenance().drained.contains_key(host_of(addr));
     let (master, host) = (cluster.master(*group), host_of(server));
@@ -204,21 +207,24 @@ fn emptied_standby(context: &Context, group: u32, server: &str) -> Option<String
 }
 
 /// Returns why a promotion would do harm. A newer version is no reason: upgrades need that.
-pub fn harms_of_promotion(context: &Context, (group, server): &(u32, String)) -> Vec<String> {
+pub(crate) fn harms_of_promotion(
+    context: &Context,
+    (group, server): &(u32, String),
+) -> Vec<String> {
     let (Polled(_, stats), cluster) = (Polled::read(context), context.state.cluster());
     let [old, new] = [cluster.master(*group), server].map(|it| judge::Server::polled(it, &stats));
     Vec::from_iter(judge::of_successor(&old, &new).map(|it| it.1))
 }
 
 /// Returns the switchovers that would spread the masters evenly.
-pub fn plan_balance(context: &Context) -> Vec<Switchover> {
+pub(crate) fn plan_balance(context: &Context) -> Vec<Switchover> {
     Polled::read(context)
         .hosts(&context.state.cluster())
         .balance()
 }
 
 /// Runs switchovers. Fails with the first error, after all have ended.
-pub async fn switch(
+pub(crate) async fn switch(
     context: &Arc<Context>,
     audit: &Audit,
     moves: Vec<Switchover>,
@@ -279,7 +285,7 @@ pub(crate) async fn promote_all(
 
 /// Moves the masters off drained hosts and full disks, and to the zones with the best role, until
 /// the term ends.
-pub async fn evacuate(context: Arc<Context>) {
+pub(crate) async fn evacuate(context: Arc<Context>) {
     loop {
         sleep(CHECK_EVERY).await;
         let cluster = context.state.cluster();
@@ -311,7 +317,7 @@ pub async fn evacuate(context: Arc<Context>) {
 }
 
 /// Makes the replicas of drained hosts the last choice of a failover, until the term ends.
-pub async fn rank_replicas(context: Arc<Context>) {
+pub(crate) async fn rank_replicas(context: Arc<Context>) {
     let mut tried: BTreeMap<String, (bool, Instant)> = BTreeMap::new();
     // A master's INFO has no priority, so that of a promoted replica is remembered.
     let mut last: BTreeMap<String, u32> = BTreeMap::new();

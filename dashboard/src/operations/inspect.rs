@@ -42,7 +42,7 @@ where
     (answers, missing)
 }
 
-pub async fn hot_keys(context: &Context, query: HotQuery) -> Result<HotKeys, Failure> {
+pub(crate) async fn hot_keys(context: &Context, query: HotQuery) -> Result<HotKeys, Failure> {
     let cluster = context.state.cluster();
     if !(1..=HotQuery::SECONDS_MAX).contains(&query.seconds) {
         return Err(Failure::new(
@@ -73,7 +73,7 @@ pub async fn hot_keys(context: &Context, query: HotQuery) -> Result<HotKeys, Fai
 
 /// Asks what would break if the slots were on several groups. With `resets`, the proxies first
 /// forget what they have counted.
-pub async fn check_sharding(context: &Context, resets: bool) -> ShardingCheck {
+pub(crate) async fn check_sharding(context: &Context, resets: bool) -> ShardingCheck {
     let (api, what) = (
         &context.proxies,
         if resets { "db/recheck" } else { "db/check" },
@@ -83,7 +83,7 @@ pub async fn check_sharding(context: &Context, resets: bool) -> ShardingCheck {
     ShardingCheck::new(reports, missing)
 }
 
-pub async fn clients(context: &Context, query: &ClientQuery) -> ClientRanking {
+pub(crate) async fn clients(context: &Context, query: &ClientQuery) -> ClientRanking {
     let ask = |proxy: Proxy| async move {
         let list = || {
             context
@@ -110,7 +110,10 @@ pub async fn clients(context: &Context, query: &ClientQuery) -> ClientRanking {
 }
 
 /// Closes the clients that match at all proxies, and returns them.
-pub async fn kill(context: &Context, filter: &ClientFilter) -> Result<Vec<ClientInfo>, Failure> {
+pub(crate) async fn kill(
+    context: &Context,
+    filter: &ClientFilter,
+) -> Result<Vec<ClientInfo>, Failure> {
     context.order()?;
     let ask = |proxy| async move {
         match context.proxies.query(&proxy, "clients/kill", filter).await {
@@ -133,7 +136,7 @@ pub async fn kill(context: &Context, filter: &ClientFilter) -> Result<Vec<Client
     }
 }
 
-pub async fn monitor(context: &Context, query: &MonitorQuery) -> MonitorReport {
+pub(crate) async fn monitor(context: &Context, query: &MonitorQuery) -> MonitorReport {
     let ask = |proxy: Proxy| async move {
         let poll = MonitorPoll {
             cursor: query.cursors.get(&proxy.admin_addr).copied(),

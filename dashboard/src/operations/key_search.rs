@@ -10,7 +10,7 @@ use codis_core::escape::{escape, unescape};
 use codis_runtime::peer::{Error, Peer};
 use redis::{Value, cmd, pipe};
 
-pub use big::start_scan;
+pub(crate) use big::start_scan;
 
 use crate::base::failure::Failure;
 use crate::peers::keyspace;
@@ -20,7 +20,7 @@ use crate::term::context::Context;
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the key in each database that has it, or else the place where it would be.
-pub async fn find(context: &Context, query: &KeyQuery) -> Result<Vec<KeyInfo>, Failure> {
+pub(crate) async fn find(context: &Context, query: &KeyQuery) -> Result<Vec<KeyInfo>, Failure> {
     let (cluster, key) = (context.state.cluster(), unescape(&query.key));
     let slot_in = |db| cluster.slot(cluster.pins().slot_of(db, &key).get());
     let first = query.db.unwrap_or(0);

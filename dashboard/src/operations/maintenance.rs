@@ -16,16 +16,16 @@ use crate::term::state::Audit;
 use crate::watchers::stats;
 
 /// The longest pause.
-pub const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns the current findings.
-pub fn findings(context: &Context) -> Vec<Finding> {
+pub(crate) fn findings(context: &Context) -> Vec<Finding> {
     let stats = stats::with_servers(context, context.polls.figures());
     stats.findings.unwrap_or_default()
 }
 
 /// Acknowledges a current finding.
-pub async fn acknowledge(
+pub(crate) async fn acknowledge(
     context: &Context,
     audit: Audit,
     id: String,
@@ -50,7 +50,7 @@ pub async fn acknowledge(
 
 /// Pauses the automatic failover of a group for some seconds and with a note, or resumes it.
 /// Returns once all sentinels have confirmed that.
-pub async fn pause(
+pub(crate) async fn pause(
     context: &Context,
     audit: Audit,
     group: u32,
@@ -90,7 +90,7 @@ pub async fn pause(
 }
 
 /// Refuses the promotions of codis-ha in a group whose automatic failover is paused.
-pub fn check_promotion(context: &Context, audit: &Audit, group: u32) -> Result<(), Failure> {
+pub(crate) fn check_promotion(context: &Context, audit: &Audit, group: u32) -> Result<(), Failure> {
     let agent = audit.who.agent.as_deref().unwrap_or_default();
     let cluster = context.state.cluster();
     let pause = cluster.maintenance().paused.get(&group);

@@ -19,7 +19,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(1500);
 const IMPORT_CLIENT: &str = " name=codis-import:";
 
 /// Checks that the pins of `databases` may change. `is_held` says that clients are waiting.
-pub async fn check(
+pub(crate) async fn check(
     context: &Context,
     databases: &[u16],
     is_pinning: bool,
@@ -53,7 +53,7 @@ pub async fn check(
 }
 
 /// Refuses a proxy that does not support pins, if the product has any.
-pub async fn check_proxy(context: &Context, proxy: &Proxy) -> Result<(), String> {
+pub(crate) async fn check_proxy(context: &Context, proxy: &Proxy) -> Result<(), String> {
     if !context.state.cluster().has_pins() {
         return Ok(());
     }

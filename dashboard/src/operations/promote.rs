@@ -2,7 +2,7 @@
 
 mod inspect;
 
-pub use inspect::Inspected;
+pub(crate) use inspect::Inspected;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ const SETTLE_MIN: Duration = Duration::from_millis(100);
 
 /// Makes `candidate` the master of `group`. The work continues if the caller disconnects. `silent`
 /// decides whether a master that does not answer may be replaced at the risk of losing data.
-pub async fn promote(
+pub(crate) async fn promote(
     context: &Arc<Context>,
     audit: Audit,
     (group, candidate): (u32, String),

@@ -16,7 +16,7 @@ use crate::peers::{keyspace, memory};
 use crate::term::context::Context;
 use crate::term::state::Audit;
 
-pub use codis_topom::slots::goal::{By, Goal};
+pub(crate) use codis_topom::slots::goal::{By, Goal};
 
 /// How long a server may take to count the keys of its slots.
 const COUNT_MAX: Duration = Duration::from_secs(3);
@@ -27,7 +27,7 @@ const GREET_MAX: Duration = Duration::from_millis(700);
 ///
 /// # Errors
 /// There is nothing to level, or a server does not tell what must be known.
-pub async fn plan(context: &Context, goal: impl Into<Goal>) -> Result<Plan, Failure> {
+pub(crate) async fn plan(context: &Context, goal: impl Into<Goal>) -> Result<Plan, Failure> {
     let Goal { by, moves_pinned } = goal.into();
     let weights = Basis::collect(context, by).await?;
     Ok(weights.plan(&context.state.cluster(), moves_pinned)?)
@@ -37,7 +37,7 @@ pub async fn plan(context: &Context, goal: impl Into<Goal>) -> Result<Plan, Fail
 ///
 /// # Errors
 /// As [`plan`], or the store refused.
-pub async fn carry_out(
+pub(crate) async fn carry_out(
     context: &Context,
     audit: Audit,
     goal: impl Into<Goal>,

@@ -46,7 +46,7 @@ enum Answer {
 }
 
 /// Compares the records with the running product, and stores the result if that is confirmed.
-pub async fn recover(
+pub(crate) async fn recover(
     context: &Context,
     audit: Audit,
     request: RecoveryRequest,
@@ -92,7 +92,7 @@ async fn recover_by(
 }
 
 /// Makes the witnesses accept the records as they are.
-pub async fn keep(
+pub(crate) async fn keep(
     context: &Context,
     audit: Audit,
     request: RecoveryRequest,

@@ -68,7 +68,7 @@ impl Unapplied {
 }
 
 /// Keeps the servers' settings current until the term ends.
-pub async fn manage(context: Arc<Context>) {
+pub(crate) async fn manage(context: Arc<Context>) {
     let (mut last, mut read_at) = (BTreeMap::new(), Instant::now());
     let mut unsure = BTreeSet::new();
     loop {
@@ -109,7 +109,7 @@ pub async fn manage(context: Arc<Context>) {
 }
 
 /// Checks, stores and applies a value for all servers or those of one group. Returns warnings.
-pub async fn set(
+pub(crate) async fn set(
     context: &Context,
     audit: Audit,
     (group, name, value): (Option<u32>, &str, &str),
@@ -194,7 +194,7 @@ async fn check_hazards(
 }
 
 /// Removes a value from the product. Returns warnings.
-pub async fn unset(
+pub(crate) async fn unset(
     context: &Context,
     audit: Audit,
     (group, name): (Option<u32>, &str),

@@ -10,7 +10,7 @@ use codis_core::addr::Addr;
 const RESOLVE_MAX: Duration = Duration::from_secs(1);
 
 /// The address of a server for a sentinel, which takes numbers only.
-pub async fn resolve_ip(addr: &Addr) -> io::Result<String> {
+pub(crate) async fn resolve_ip(addr: &Addr) -> io::Result<String> {
     if addr.host().parse::<IpAddr>().is_ok() {
         return Ok(addr.host().to_owned());
     }
@@ -35,7 +35,7 @@ pub(crate) async fn has_several_ips(addr: &Addr) -> bool {
 /// A name of the dashboard's own host may stand for a loopback address there, as Debian writes it
 /// into /etc/hosts, which means nothing on other hosts: they get the one by which they see this
 /// host.
-pub async fn address_for(server: &Addr, sentinels: &[String]) -> io::Result<String> {
+pub(crate) async fn address_for(server: &Addr, sentinels: &[String]) -> io::Result<String> {
     let ip = resolve_ip(server).await?;
     let is_name = server.host().parse::<IpAddr>().is_err();
     if !is_name || !ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {

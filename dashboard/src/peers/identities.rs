@@ -40,7 +40,7 @@ enum Inspection {
 }
 
 /// Makes new connections check the ids in these records.
-pub fn expect(cluster: &Cluster) {
+pub(crate) fn expect(cluster: &Cluster) {
     let ids = cluster.server_ids().map(|(addr, id)| (addr.clone(), id));
     let retired = cluster.placement().retired.iter();
     let retired = retired.filter_map(|(addr, it)| Some((addr.clone(), it.id?)));
@@ -48,7 +48,7 @@ pub fn expect(cluster: &Cluster) {
 }
 
 /// Runs a task for each group, and releases the servers that are removed.
-pub async fn manage(context: Arc<Context>) {
+pub(crate) async fn manage(context: Arc<Context>) {
     let (mut views, mut groups) = (context.state.subscribe(), Keyed::default());
     let mut before = context.state.cluster();
     loop {
@@ -233,7 +233,7 @@ async fn try_logins(record: &GroupIdentity, servers: &mut BTreeMap<String, Inspe
 }
 
 /// Returns the value of a setting; `None` if the server lacks it, or refuses to show it.
-pub async fn setting(peer: &mut Peer, name: &str) -> Result<Option<String>, Error> {
+pub(crate) async fn setting(peer: &mut Peer, name: &str) -> Result<Option<String>, Error> {
     let pair: Option<Vec<String>> = optional(peer.call(cmd("CONFIG").arg("GET").arg(name)).await)?;
     Ok(pair.and_then(|it| it.into_iter().nth(1)))
 }

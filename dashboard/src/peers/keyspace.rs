@@ -14,7 +14,7 @@ const SCAN_COUNT: u32 = 2000;
 ///
 /// # Errors
 /// See [`peer::Error`].
-pub async fn read(peer: &mut Peer) -> Result<BTreeMap<u32, u64>, peer::Error> {
+pub(crate) async fn read(peer: &mut Peer) -> Result<BTreeMap<u32, u64>, peer::Error> {
     let text: String = peer.call(redis::cmd("INFO").arg("keyspace")).await?;
     Ok(parse(&text))
 }
@@ -23,7 +23,7 @@ pub async fn read(peer: &mut Peer) -> Result<BTreeMap<u32, u64>, peer::Error> {
 ///
 /// # Errors
 /// See [`peer::Error`].
-pub async fn has_slot(peer: &mut Peer, pins: &Pins, slot: u16) -> Result<bool, peer::Error> {
+pub(crate) async fn has_slot(peer: &mut Peer, pins: &Pins, slot: u16) -> Result<bool, peer::Error> {
     let slots = Slots::new(pins, SlotId::new(slot));
     let databases = read(peer).await?.into_keys();
     for db in databases.filter(|db| slots.has_database(*db)) {
@@ -50,7 +50,7 @@ pub async fn has_slot(peer: &mut Peer, pins: &Pins, slot: u16) -> Result<bool, p
 ///
 /// # Errors
 /// The server refuses, or does not answer.
-pub async fn count_by_slot(
+pub(crate) async fn count_by_slot(
     peer: &mut Peer,
     pins: &Pins,
     skipped: &[u16],

@@ -18,7 +18,7 @@ const RESOLVE_MAX: Duration = Duration::from_secs(1);
 const RESOLVED_FOR: Duration = Duration::from_secs(60);
 
 /// Resolves them whenever there are others, and now and then.
-pub async fn resolve_all(context: Arc<Context>) {
+pub(crate) async fn resolve_all(context: Arc<Context>) {
     let mut views = context.state.subscribe();
     loop {
         let hosts = form::names(&views.borrow_and_update().cluster);

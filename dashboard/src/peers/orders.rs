@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use self::fence::Setback;
 use crate::peers::addresses::{address_for, has_several_ips, is_loopback};
-pub use crate::peers::servers::may_order;
+pub(crate) use crate::peers::servers::may_order;
 use crate::term::context::Context;
 use crate::term::state::Audit;
 
@@ -31,7 +31,7 @@ const LATE_AFTER: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// The order is not safe, or the server did not take it within `limit`.
-pub async fn follow(
+pub(crate) async fn follow(
     context: &Context,
     audit: &Audit,
     server: &str,
@@ -218,7 +218,7 @@ fn slaveof(name: &str, master: Option<&str>) -> Result<Cmd, Error> {
 ///
 /// # Errors
 /// It did not take it, or not within `limit`.
-pub async fn send<T: FromRedisValue>(
+pub(crate) async fn send<T: FromRedisValue>(
     context: &Context,
     audit: &Audit,
     (to, login): (&str, &Login),
@@ -237,7 +237,7 @@ pub async fn send<T: FromRedisValue>(
 ///
 /// # Errors
 /// The peer did not take it.
-pub async fn give<T: FromRedisValue>(
+pub(crate) async fn give<T: FromRedisValue>(
     context: &Context,
     audit: &Audit,
     peer: &mut Peer,

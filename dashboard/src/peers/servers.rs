@@ -10,7 +10,7 @@ use crate::term::context::Context;
 use crate::term::state::Audit;
 
 /// How long a server may take to answer.
-pub const ANSWER_MAX: Duration = Duration::from_secs(1);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// How long a server may take to change a setting.
 const ORDER_MAX: Duration = Duration::from_secs(2);
 
@@ -18,7 +18,7 @@ const ORDER_MAX: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// It may not.
-pub fn may_order(context: &Context) -> Result<(), Error> {
+pub(crate) fn may_order(context: &Context) -> Result<(), Error> {
     let ordered = context.order();
     ordered.map_or_else(
         |failure| Err(Error::Refused(failure.to_string())),
@@ -30,13 +30,13 @@ pub fn may_order(context: &Context) -> Result<(), Error> {
 ///
 /// # Errors
 /// It does not answer, or refuses.
-pub async fn info(context: &Context, addr: &str) -> Result<Fields, Error> {
+pub(crate) async fn info(context: &Context, addr: &str) -> Result<Fields, Error> {
     context.connect(addr, ANSWER_MAX).await?.info().await
 }
 
 /// Checks whether a process listens at the address. Only a refused connection proves that a server
 /// accepts no writes: one that does not answer the dashboard may still answer clients.
-pub async fn knock(addr: &str) -> ServerState {
+pub(crate) async fn knock(addr: &str) -> ServerState {
     match tokio::time::timeout(ANSWER_MAX, codis_runtime::resolver::connect(addr)).await {
         Ok(Ok(_)) => ServerState::Listens,
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => ServerState::Gone,
@@ -49,7 +49,11 @@ pub async fn knock(addr: &str) -> ServerState {
 ///
 /// # Errors
 /// The server does not answer or refuses, or the term has ended.
-pub async fn disconnect(context: &Context, addr: &str, tokens: &[String]) -> Result<(), Error> {
+pub(crate) async fn disconnect(
+    context: &Context,
+    addr: &str,
+    tokens: &[String],
+) -> Result<(), Error> {
     let mut peer = context.connect(addr, ORDER_MAX).await?;
     let list: String = peer.call(redis::cmd("CLIENT").arg("LIST")).await?;
     for line in list.lines() {
@@ -68,7 +72,7 @@ pub async fn disconnect(context: &Context, addr: &str, tokens: &[String]) -> Res
 }
 
 /// Returns the replica priority in a server's `INFO`.
-pub fn priority(info: &Fields) -> Option<u32> {
+pub(crate) fn priority(info: &Fields) -> Option<u32> {
     info.get("slave_priority")?.parse().ok()
 }
 
@@ -76,7 +80,7 @@ pub fn priority(info: &Fields) -> Option<u32> {
 ///
 /// # Errors
 /// As for [`configure`].
-pub async fn set_priority(
+pub(crate) async fn set_priority(
     context: &Context,
     audit: &Audit,
     addr: &str,
@@ -90,7 +94,7 @@ pub async fn set_priority(
 ///
 /// # Errors
 /// The server did not take it, or the lease is over.
-pub async fn configure(
+pub(crate) async fn configure(
     context: &Context,
     audit: &Audit,
     addr: &str,

@@ -12,22 +12,22 @@ use codis_topom::slots::mover::{Outcome, SlotCopy};
 use codis_transfer::{Failure, Migrations, Names, STOPPED, SlotCall};
 
 use crate::term::context::Context;
-pub use libraries::spread_libraries;
+pub(crate) use libraries::spread_libraries;
 use product::Leader;
-pub use stops::describe;
+pub(crate) use stops::describe;
 
 const NO_SUCH_SLOT: &str = "no such slot";
 
 /// All copies of a term. Their tasks end with it.
 #[derive(Debug)]
-pub struct Copies {
+pub(crate) struct Copies {
     context: Arc<Context>,
     migrations: Migrations<Leader>,
 }
 
 impl Copies {
     /// Starts without copies.
-    pub fn new(context: Arc<Context>) -> Self {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
         let model = &context.model;
         // A term has one leader, so no other process has this name.
         let process = format!("{}.{}", context.lease.term(), model.pid);
@@ -45,7 +45,7 @@ impl Copies {
     }
 
     /// Copies and follows a slot.
-    pub async fn copy(&self, number: u64, copy: &SlotCopy) -> Outcome {
+    pub(crate) async fn copy(&self, number: u64, copy: &SlotCopy) -> Outcome {
         let Some(call) = slot_call(number, copy.slot) else {
             return Outcome::Lost(NO_SUCH_SLOT.to_owned());
         };
@@ -56,7 +56,7 @@ impl Copies {
     }
 
     /// Copies the last changes of a slot that no client writes.
-    pub async fn complete(&self, number: u64, copy: &SlotCopy) -> Outcome {
+    pub(crate) async fn complete(&self, number: u64, copy: &SlotCopy) -> Outcome {
         let Some(call) = slot_call(number, copy.slot) else {
             return Outcome::Lost(NO_SUCH_SLOT.to_owned());
         };
@@ -68,7 +68,7 @@ impl Copies {
     }
 
     /// Fails if a server has keys of a slot.
-    pub async fn search(&self, slot: u16, server: &str) -> Result<(), String> {
+    pub(crate) async fn search(&self, slot: u16, server: &str) -> Result<(), String> {
         let id = SlotId::new(slot).ok_or(NO_SUCH_SLOT)?;
         let found = match self.migrations.count(id, server).await {
             Ok(0) => return Ok(()),
@@ -113,7 +113,7 @@ impl Copies {
     }
 
     /// Deletes the keys of a slot at a server that does not serve it.
-    pub async fn sweep(&self, number: u64, slot: u16, server: &str) -> Outcome {
+    pub(crate) async fn sweep(&self, number: u64, slot: u16, server: &str) -> Outcome {
         let Some(call) = slot_call(number, slot) else {
             return Outcome::Failed(NO_SUCH_SLOT.to_owned());
         };

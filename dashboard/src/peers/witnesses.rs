@@ -39,7 +39,7 @@ const ADOPT_EVERY: Duration = Duration::from_secs(1);
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
 
 /// Reads what a proxy knows about the records. The flag is false for Codis 3.2, which knows nothing.
-pub async fn read_proxy(
+pub(crate) async fn read_proxy(
     context: &Context,
     addr: &str,
 ) -> Result<(ProxyWitness, bool), ClientError> {
@@ -53,7 +53,7 @@ pub async fn read_proxy(
 ///
 /// # Errors
 /// It does not answer, or must not receive the slots of these records.
-pub async fn examine_proxy(context: &Context, addr: &str) -> Result<(), String> {
+pub(crate) async fn examine_proxy(context: &Context, addr: &str) -> Result<(), String> {
     let read = read_proxy(context, addr).await;
     let (known, _) = read.map_err(|error| error.to_string())?;
     let (cluster, witness) = (context.state.cluster(), Witness::Proxy(addr.to_owned()));
@@ -94,7 +94,7 @@ fn has_servers(cluster: &Cluster) -> bool {
 ///
 /// # Errors
 /// It has seen newer records, or those of another product.
-pub fn check_sentinel(
+pub(crate) fn check_sentinel(
     context: &Context,
     addr: &str,
     seen: &BTreeMap<String, Fields>,
@@ -126,7 +126,11 @@ fn refusal(conflict: Conflict, addr: &str, otherwise: &str) -> String {
 }
 
 /// Passes a stamp, and the version on a sentinel's disk, to the machine.
-pub async fn testify(context: &Context, witness: Witness, (stamp, stored): (Stamp, Option<u64>)) {
+pub(crate) async fn testify(
+    context: &Context,
+    witness: Witness,
+    (stamp, stored): (Stamp, Option<u64>),
+) {
     let testimony = Testimony {
         witness,
         stamp,
@@ -136,13 +140,17 @@ pub async fn testify(context: &Context, witness: Witness, (stamp, stored): (Stam
 }
 
 /// Passes the stamp of a sentinel with these monitors to the machine.
-pub async fn testify_sentinel(context: &Context, addr: &str, seen: &BTreeMap<String, Fields>) {
+pub(crate) async fn testify_sentinel(
+    context: &Context,
+    addr: &str,
+    seen: &BTreeMap<String, Fields>,
+) {
     let shown = stamps::of(seen, context.state.cluster().stamp().id);
     testify(context, Witness::Sentinel(addr.to_owned()), shown).await;
 }
 
 /// Returns the groups whose master on record the last polls do not confirm.
-pub fn unconfirmed(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Unconfirmed> {
+pub(crate) fn unconfirmed(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Unconfirmed> {
     unconfirmed_by(context, cluster, |_| true)
 }
 
@@ -203,7 +211,7 @@ fn proxy_claims(context: &Context, cluster: &Cluster) -> BTreeMap<u32, Vec<Word>
 ///
 /// # Errors
 /// It is not, so the server must not be made its replica.
-pub async fn confirm_master(context: &Context, server: &str) -> Result<(), Failure> {
+pub(crate) async fn confirm_master(context: &Context, server: &str) -> Result<(), Failure> {
     if context.state.cluster().placement().uses_spares()
         && let Ok(mut peer) = context
             .connect(server, crate::peers::servers::ANSWER_MAX)
@@ -275,7 +283,7 @@ async fn objection(context: &Context, server: &str) -> Option<String> {
 }
 
 /// Adopts the masters that only proxies report, until the term ends.
-pub async fn adopt_from_proxies(context: Arc<Context>) {
+pub(crate) async fn adopt_from_proxies(context: Arc<Context>) {
     loop {
         beat::next(ADOPT_EVERY).await;
         let cluster = context.state.cluster();

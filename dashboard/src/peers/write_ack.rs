@@ -24,7 +24,11 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const COALESCE: Duration = Duration::from_millis(50);
 
 /// Calls `ask` with the last polls.
-pub fn observe<T>(context: &Context, cluster: &Cluster, ask: impl FnOnce(Observed<'_>) -> T) -> T {
+pub(crate) fn observe<T>(
+    context: &Context,
+    cluster: &Cluster,
+    ask: impl FnOnce(Observed<'_>) -> T,
+) -> T {
     observe_with(context, cluster, &context.polls.sentinels(), ask)
 }
 
@@ -54,7 +58,7 @@ fn observe_with<T>(
 }
 
 /// Stores the mode with the product; `None` returns to `dashboard.toml`.
-pub async fn store(
+pub(crate) async fn store(
     context: Arc<Context>,
     audit: Audit,
     mode: Option<WriteAck>,
@@ -73,7 +77,7 @@ pub async fn store(
 }
 
 /// Turns the sets on and off, and sends the mode to proxies that report another one.
-pub async fn manage(context: Arc<Context>) {
+pub(crate) async fn manage(context: Arc<Context>) {
     let mut views = context.state.subscribe();
     let mut failing = BTreeSet::new();
     loop {
@@ -133,7 +137,11 @@ async fn switch_sets(context: &Arc<Context>) {
 }
 
 /// Returns why a sentinel of this kind cannot keep the sets of the product, if it has sets.
-pub fn check_sentinel(context: &Context, addr: &str, release: Release) -> Result<(), String> {
+pub(crate) fn check_sentinel(
+    context: &Context,
+    addr: &str,
+    release: Release,
+) -> Result<(), String> {
     match context.state.cluster().fence().sync && release != Release::Current {
         true => Err(refusal("sentinel", addr)),
         false => Ok(()),
@@ -141,7 +149,7 @@ pub fn check_sentinel(context: &Context, addr: &str, release: Release) -> Result
 }
 
 /// Refuses a proxy that would acknowledge writes without the sets of the product.
-pub async fn check_proxy(context: &Context, proxy: &Proxy) -> Result<(), String> {
+pub(crate) async fn check_proxy(context: &Context, proxy: &Proxy) -> Result<(), String> {
     if !context.state.cluster().fence().sync {
         return Ok(());
     }

@@ -42,10 +42,10 @@ use tokio::sync::{Notify, watch};
 use crate::base::counters::Counters;
 use crate::base::failure::Traces;
 use crate::term::state::Audit;
-pub use codis_core::audit::Origin;
-pub use entry::{Changed, Entry, Kind, Ordered, Outcome};
-pub use keep::Persister;
-pub use recent::{Of, RECENT_MAX};
+pub(crate) use codis_core::audit::Origin;
+pub(crate) use entry::{Changed, Entry, Kind, Ordered, Outcome};
+pub(crate) use keep::Persister;
+pub(crate) use recent::{Of, RECENT_MAX};
 
 /// The name of its lines in the log, by which operators filter them.
 const LOG_TARGET: &str = "codis_dashboard::audit";
@@ -54,7 +54,7 @@ const LOGGED_MAX: usize = 8;
 
 /// The audit log. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct AuditLog {
+pub(crate) struct AuditLog {
     inner: Arc<Inner>,
 }
 
@@ -79,7 +79,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// The file cannot be created.
-    pub fn open(path: &str, bytes_max: u64) -> std::io::Result<Self> {
+    pub(crate) fn open(path: &str, bytes_max: u64) -> std::io::Result<Self> {
         let lost = Counter::default();
         let file = match path {
             "" => None,
@@ -100,7 +100,7 @@ impl AuditLog {
     }
 
     /// Registers the log's counters with `metrics`.
-    pub fn register(&self, metrics: &Metrics) {
+    pub(crate) fn register(&self, metrics: &Metrics) {
         let (entries, lost) = (self.inner.entries.clone(), self.inner.lost.clone());
         metrics.register(|registry| {
             registry.register("audit_entries", "Entries of the audit log", entries);
@@ -110,7 +110,7 @@ impl AuditLog {
     }
 
     /// Writes an entry.
-    pub fn record(&self, entry: Entry) {
+    pub(crate) fn record(&self, entry: Entry) {
         log(&entry);
         self.inner.entries.inc();
         let line = serde_json::to_string(&entry).unwrap_or_default();
@@ -127,17 +127,17 @@ impl AuditLog {
 
     /// Returns the newest `n` entries, oldest first. Half of them are reserved for acts, however
     /// many steps there are.
-    pub fn recent(&self, n: usize) -> Vec<Arc<Entry>> {
+    pub(crate) fn recent(&self, n: usize) -> Vec<Arc<Entry>> {
         held(&self.inner.recent).newest(n)
     }
 
     /// Returns the newest `n` acts or steps, oldest first.
-    pub fn recent_of(&self, of: Of, n: usize) -> Vec<Arc<Entry>> {
+    pub(crate) fn recent_of(&self, of: Of, n: usize) -> Vec<Arc<Entry>> {
         held(&self.inner.recent).newest_of(of, n)
     }
 
     /// Records a change of `records`, or the `failure` that prevented it.
-    pub fn changed(
+    pub(crate) fn changed(
         &self,
         audit: &Audit,
         records: Vec<Changed>,
@@ -160,7 +160,7 @@ impl AuditLog {
     }
 
     /// Records the outcome of a commit, with one entry for each edit in it.
-    pub fn recorded(&self, recorded: &Recorded, counters: &Counters) {
+    pub(crate) fn recorded(&self, recorded: &Recorded, counters: &Counters) {
         let took = recorded.took;
         let mut cluster = recorded.before.clone();
         let mut edits = recorded.edits.iter().peekable();
@@ -209,7 +209,7 @@ impl AuditLog {
     }
 
     /// Tracks a request until [`Call::end`].
-    pub fn begin(&self, audit: Audit) -> Call {
+    pub(crate) fn begin(&self, audit: Audit) -> Call {
         let key = (audit.who.clone(), audit.what.clone());
         held(&self.inner.calls).insert(key, Traces::default());
         Call {
@@ -221,7 +221,7 @@ impl AuditLog {
     }
 
     /// Waits, for a bounded time, until all entries are written to the file.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         if let Some(file) = &self.inner.file {
             file.flush();
         }
@@ -231,7 +231,7 @@ impl AuditLog {
 /// A request in progress. Dropping it before its end means that the client disconnected; work that
 /// the request started may continue, and is recorded separately.
 #[derive(Debug)]
-pub struct Call {
+pub(crate) struct Call {
     log: AuditLog,
     audit: Audit,
     begun: Instant,
@@ -248,7 +248,7 @@ impl Call {
 
     /// Records the end of the request; `cause` is its error, if any. An error counts as a refusal
     /// if no change was recorded before it, and as a failure otherwise.
-    pub fn end(mut self, cause: Option<String>) {
+    pub(crate) fn end(mut self, cause: Option<String>) {
         let traces = self.taken();
         self.write(match cause {
             None => Outcome::Done,
@@ -267,7 +267,7 @@ impl Call {
     }
 
     /// Discards the request without an entry, because it matched no route.
-    pub fn forget(mut self) {
+    pub(crate) fn forget(mut self) {
         self.ended = true;
         self.taken();
     }

@@ -7,11 +7,11 @@ use codis_topom::Refusal;
 
 /// The groups that are claimed. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Claims(Arc<Mutex<BTreeSet<u32>>>);
+pub(crate) struct Claims(Arc<Mutex<BTreeSet<u32>>>);
 
 /// The claim on one group. Dropping it releases the group.
 #[derive(Debug)]
-pub struct Claim {
+pub(crate) struct Claim {
     claims: Claims,
     group: u32,
 }
@@ -21,7 +21,7 @@ impl Claims {
     ///
     /// # Errors
     /// Another task has claimed the group.
-    pub fn claim(&self, group: u32) -> Result<Claim, Refusal> {
+    pub(crate) fn claim(&self, group: u32) -> Result<Claim, Refusal> {
         let mut claimed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if claimed.insert(group) {
             let claims = self.clone();

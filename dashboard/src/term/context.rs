@@ -27,7 +27,7 @@ use crate::term::state::State;
 
 /// The parts of the leading dashboard.
 #[derive(Debug)]
-pub struct Context {
+pub(crate) struct Context {
     /// The settings.
     pub settings: Settings,
     /// Which dashboard this is.
@@ -68,7 +68,7 @@ impl Context {
     ///
     /// # Errors
     /// The term has ended.
-    pub fn order(&self) -> Result<Term, Failure> {
+    pub(crate) fn order(&self) -> Result<Term, Failure> {
         self.lease.order()
     }
 
@@ -76,14 +76,14 @@ impl Context {
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.
-    pub async fn connect(&self, addr: &str, limit: Duration) -> Result<Peer, peer::Error> {
+    pub(crate) async fn connect(&self, addr: &str, limit: Duration) -> Result<Peer, peer::Error> {
         Peer::connect_as(addr, &self.settings.server_login(), limit).await
     }
 
     /// Returns the mode that applies unless an operator has stored one.
     ///
     /// An older `apply` did not store the 0 of a description, because that was the default.
-    pub fn file_mode(&self, cluster: &Cluster) -> Option<WriteAck> {
+    pub(crate) fn file_mode(&self, cluster: &Cluster) -> Option<WriteAck> {
         let file = self.settings.write_ack();
         if !codis_topom::sentinels::write_ack::awaits_default(cluster, file) {
             return file;
@@ -96,7 +96,7 @@ impl Context {
     }
 
     /// Returns the acknowledgement mode of the product.
-    pub fn write_ack(&self) -> WriteAck {
+    pub(crate) fn write_ack(&self) -> WriteAck {
         codis_topom::sentinels::write_ack::mode(&self.state.cluster(), self.settings.write_ack())
     }
 }

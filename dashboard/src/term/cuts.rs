@@ -59,7 +59,7 @@ impl Default for Backups {
 }
 
 impl Backups {
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -73,7 +73,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         self.at.elapsed() >= CLAIM_FOR
     }
 }

@@ -11,7 +11,7 @@ use crate::term::polls::unixtime;
 
 /// What findings and charts remember during one term.
 #[derive(Debug)]
-pub struct Health {
+pub(crate) struct Health {
     judge: Mutex<Judge>,
     series: Mutex<Series>,
     tally: Mutex<Tally>,
@@ -30,18 +30,18 @@ impl Default for Health {
 
 impl Health {
     /// Locks the judge.
-    pub fn judge(&self) -> MutexGuard<'_, Judge> {
+    pub(crate) fn judge(&self) -> MutexGuard<'_, Judge> {
         self.judge.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the traffic of the last hour.
-    pub fn series(&self) -> MutexGuard<'_, Series> {
+    pub(crate) fn series(&self) -> MutexGuard<'_, Series> {
         self.series.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns how many slots the current migration has finished. Callers hold the judge, so
     /// they pass the records in order.
-    pub fn count_migrated(&self, slots: &[SlotMapping]) -> usize {
+    pub(crate) fn count_migrated(&self, slots: &[SlotMapping]) -> usize {
         let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
         tally.count(slots)
     }

@@ -20,7 +20,7 @@ use crate::base::failure::Failure;
 
 /// One term of leadership. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Lease {
+pub(crate) struct Lease {
     inner: Arc<Inner>,
 }
 
@@ -42,7 +42,7 @@ struct Inner {
 
 /// A report that another dashboard is the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub(crate) struct Refused {
     /// The source and text of the report.
     pub why: String,
     /// The higher term, if the report names one.
@@ -52,7 +52,7 @@ pub struct Refused {
 impl Lease {
     /// Creates a lease that expires at `until` unless it is renewed. Operations that are refused
     /// because it has ended are counted in `refusals`.
-    pub fn new(term: Term, until: Instant, refusals: Refusals) -> Self {
+    pub(crate) fn new(term: Term, until: Instant, refusals: Refusals) -> Self {
         let lease = Self {
             inner: Arc::new(Inner {
                 term,
@@ -72,19 +72,19 @@ impl Lease {
     }
 
     /// Returns the number of this term.
-    pub fn term(&self) -> Term {
+    pub(crate) fn term(&self) -> Term {
         self.inner.term
     }
 
     /// Sets the time at which the lease expires.
-    pub fn renew(&self, until: Instant) {
+    pub(crate) fn renew(&self, until: Instant) {
         let span = until.saturating_duration_since(self.inner.origin);
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         self.inner.until.store(millis, Ordering::Release);
     }
 
     /// Returns the time until the lease expires unless it is renewed.
-    pub fn left(&self) -> Duration {
+    pub(crate) fn left(&self) -> Duration {
         let until = Duration::from_millis(self.inner.until.load(Ordering::Acquire));
         until.saturating_sub(self.inner.origin.elapsed())
     }
@@ -94,7 +94,7 @@ impl Lease {
     /// # Errors
     /// The lease has expired, was ended or was refused, even if the dashboard has not stepped down
     /// yet. Or the records may be outdated.
-    pub fn order(&self) -> Result<Term, Failure> {
+    pub(crate) fn order(&self) -> Result<Term, Failure> {
         if self.is_denied() || self.left().is_zero() || self.inner.over.is_cancelled() {
             self.inner.refusals.count(RefusedBy::Lease);
             return Err(Failure::new(format!(
@@ -156,7 +156,7 @@ impl Lease {
     }
 
     /// Spawns a task that is cancelled when the lease ends; its result is then `None`.
-    pub fn spawn<T: Send + 'static>(
+    pub(crate) fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {
@@ -166,19 +166,19 @@ impl Lease {
     }
 
     /// Ends the lease, and waits until all of its tasks have ended.
-    pub async fn end(&self) {
+    pub(crate) async fn end(&self) {
         self.inner.over.cancel();
         self.inner.tasks.close();
         self.inner.tasks.wait().await;
     }
 
     /// Returns true if [`Lease::end`] was called.
-    pub fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.inner.over.is_cancelled()
     }
 
     /// Waits until [`Lease::end`] is called.
-    pub async fn over(&self) {
+    pub(crate) async fn over(&self) {
         self.inner.over.cancelled().await;
     }
 
@@ -188,7 +188,7 @@ impl Lease {
 
     /// Records that an operation was refused because another dashboard leads. From now on
     /// [`Lease::order`] fails.
-    pub fn refuse(&self, by: RefusedBy, why: impl Into<String>, seen: Option<Term>) {
+    pub(crate) fn refuse(&self, by: RefusedBy, why: impl Into<String>, seen: Option<Term>) {
         self.inner.denied.store(true, Ordering::Release);
         self.inner.refusals.count(by);
         let refused = Refused {
@@ -199,12 +199,12 @@ impl Lease {
     }
 
     /// Clears the last refusal: [`Lease::refused`] waits for the next one.
-    pub fn clear_refusal(&self) {
+    pub(crate) fn clear_refusal(&self) {
         self.inner.refused.send_replace(None);
     }
 
     /// Waits for [`Lease::refuse`].
-    pub async fn refused(&self) -> Refused {
+    pub(crate) async fn refused(&self) -> Refused {
         let mut refused = self.inner.refused.subscribe();
         let refusal = refused.wait_for(Option::is_some).await;
         match refusal.map(|refusal| refusal.clone()) {

@@ -25,7 +25,7 @@ const ASK_MAX: Duration = Duration::from_secs(1);
 
 /// The result of an attempt to take the lock.
 #[derive(Debug)]
-pub enum Attempt {
+pub(crate) enum Attempt {
     /// This dashboard now holds the lock.
     Taken {
         /// Must be kept for as long as the dashboard leads.
@@ -71,7 +71,7 @@ pub(crate) async fn check_passwords(coordinator: &Shared, own: &Settings) -> Res
 }
 
 /// Tries to take the lock for `model`; `password` is that of the dashboards.
-pub async fn attempt(coordinator: &Shared, model: &Topom, password: &str) -> Attempt {
+pub(crate) async fn attempt(coordinator: &Shared, model: &Topom, password: &str) -> Attempt {
     let path = paths::topom(&model.product_name);
     let record = json::encode(model);
     let lock = match coordinator.lock(&path, &record, Takeover::Refuse).await {
@@ -111,7 +111,7 @@ pub async fn attempt(coordinator: &Shared, model: &Topom, password: &str) -> Att
 /// # Errors
 /// Another dashboard changed the record first, or the store failed. In the second case the record
 /// may have been written.
-pub async fn fence(
+pub(crate) async fn fence(
     coordinator: &Shared,
     product: &str,
     last: Option<&[u8]>,
@@ -135,7 +135,11 @@ pub async fn fence(
 ///
 /// # Errors
 /// The store failed.
-pub async fn remove(coordinator: &Shared, model: &Topom, password: &str) -> anyhow::Result<()> {
+pub(crate) async fn remove(
+    coordinator: &Shared,
+    model: &Topom,
+    password: &str,
+) -> anyhow::Result<()> {
     let path = paths::topom(&model.product_name);
     let record = coordinator.read(&path).await;
     let record = record.with_context(|| format!("store: read lock {path}"))?;

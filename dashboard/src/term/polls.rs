@@ -1,6 +1,6 @@
 //! What the servers, the proxies and the sentinels answered last.
 
-pub mod aged;
+pub(crate) mod aged;
 pub(crate) mod fsync;
 pub(crate) mod identities;
 mod lacking;
@@ -24,7 +24,7 @@ use codis_core::time::Time;
 use codis_findings::{CheckedCertificate, LostWrites};
 use tokio::sync::Notify;
 
-pub use pace::Pace;
+pub(crate) use pace::Pace;
 
 use self::aged::{Answers, Outcome, PeerStats};
 use self::lacking::Lacking;
@@ -50,7 +50,7 @@ const UNLEASED: ReadSettings = ReadSettings {
 
 /// The last answers.
 #[derive(Debug, Default)]
-pub struct Polls {
+pub(crate) struct Polls {
     pace: Pace,
     servers: Mutex<Answers<Info>>,
     /// The spares and the retired servers.
@@ -132,12 +132,12 @@ impl Polls {
     }
 
     /// When peers are asked.
-    pub const fn pace(&self) -> &Pace {
+    pub(crate) const fn pace(&self) -> &Pace {
         &self.pace
     }
 
     /// Drops what is known of peers that are no longer on record.
-    pub fn retain(&self, cluster: &Cluster) {
+    pub(crate) fn retain(&self, cluster: &Cluster) {
         held(&self.setting_differences).retain(|it| cluster.find_server(&it.server).is_some());
         held(&self.syncs_each_write).retain(|group, _| cluster.group(*group).is_ok());
         let servers = cluster.groups().flat_map(|group| &group.servers);
@@ -155,12 +155,12 @@ impl Polls {
     }
 
     /// Stores the outcome of a server's poll that began at `asked`.
-    pub fn handle_server(&self, addr: &str, outcome: Outcome<Info>, asked: Instant) {
+    pub(crate) fn handle_server(&self, addr: &str, outcome: Outcome<Info>, asked: Instant) {
         held(&self.servers).insert_asked(addr, outcome, unixtime(), asked);
     }
 
     /// Stores the outcome of a sentinel's poll.
-    pub fn handle_sentinel(&self, addr: &str, outcome: Outcome<SentinelStats>) {
+    pub(crate) fn handle_sentinel(&self, addr: &str, outcome: Outcome<SentinelStats>) {
         if let Ok(stats) = &outcome {
             self.learn(stats);
         }
@@ -169,13 +169,13 @@ impl Polls {
     }
 
     /// Returns the statistics by server address for a client, and speeds up the polls.
-    pub fn servers(&self) -> BTreeMap<String, ServerStats> {
+    pub(crate) fn servers(&self) -> BTreeMap<String, ServerStats> {
         self.pace.handle_read();
         self.figures()
     }
 
     /// Returns them for internal use, without speeding up the polls.
-    pub fn figures(&self) -> BTreeMap<String, ServerStats> {
+    pub(crate) fn figures(&self) -> BTreeMap<String, ServerStats> {
         let answers = held(&self.servers).clone();
         let mut shown = answers.shown();
         shown.values_mut().for_each(|one| self.name_master(one));
@@ -184,19 +184,19 @@ impl Polls {
 
     /// Records the user agent of a client that reads the statistics. A codis-ha that only observes
     /// has another name.
-    pub fn handle_reader(&self, agent: Option<&str>) {
+    pub(crate) fn handle_reader(&self, agent: Option<&str>) {
         if agent.is_some_and(|agent| agent.starts_with("codis-ha/")) {
             *held(&self.supervised) = Some(Instant::now());
         }
     }
 
     /// Whether a codis-ha watches the product.
-    pub fn has_supervisor(&self) -> bool {
+    pub(crate) fn has_supervisor(&self) -> bool {
         held(&self.supervised).is_some_and(|at| at.elapsed() < SUPERVISED_FOR)
     }
 
     /// Recent failovers that lost writes.
-    pub fn losses(&self) -> Vec<LostWrites> {
+    pub(crate) fn losses(&self) -> Vec<LostWrites> {
         let (now, mut own) = (unixtime(), held(&self.own_losses));
         own.retain(|it| now.abs_diff(it.at) < codis_findings::LOSS_SHOWN_FOR.as_secs());
         [&held(&self.losses)[..], &own].concat()
@@ -208,30 +208,30 @@ impl Polls {
     }
 
     /// Replaces them.
-    pub fn set_losses(&self, losses: Vec<LostWrites>) {
+    pub(crate) fn set_losses(&self, losses: Vec<LostWrites>) {
         *held(&self.losses) = losses;
     }
 
     /// Returns the last check of the TLS certificates.
-    pub fn certificates(&self) -> Vec<CheckedCertificate> {
+    pub(crate) fn certificates(&self) -> Vec<CheckedCertificate> {
         let mut all = held(&self.certificates).clone();
         all.extend(self.notes().certificates.values().cloned());
         all
     }
 
     /// Replaces that of this dashboard and the proxies.
-    pub fn set_certificates(&self, checked: Vec<CheckedCertificate>) {
+    pub(crate) fn set_certificates(&self, checked: Vec<CheckedCertificate>) {
         *held(&self.certificates) = checked;
     }
 
     /// By proxy token.
-    pub fn proxies(&self) -> BTreeMap<String, ProxyReport> {
+    pub(crate) fn proxies(&self) -> BTreeMap<String, ProxyReport> {
         let answers = held(&self.proxies).clone();
         answers.shown()
     }
 
     /// Returns the command counter of each server that answers, by address.
-    pub fn commands(&self) -> BTreeMap<String, Commands> {
+    pub(crate) fn commands(&self) -> BTreeMap<String, Commands> {
         let servers = held(&self.servers).clone();
         let counters = servers.answering().filter_map(|(addr, info, at)| {
             let total = info.field("total_commands_processed")?.parse().ok()?;
@@ -242,14 +242,14 @@ impl Polls {
     }
 
     /// Returns how many requests the proxies that answer are holding.
-    pub fn held_requests(&self) -> u64 {
+    pub(crate) fn held_requests(&self) -> u64 {
         let proxies = held(&self.proxies);
         let traffic = proxies.answering().flat_map(|(_, it, _)| &it.traffic);
         traffic.map(|it| it.held).sum()
     }
 
     /// Returns whether the last poll of a proxy has succeeded; `None` before the first.
-    pub fn proxy_answers(&self, token: &str) -> Option<bool> {
+    pub(crate) fn proxy_answers(&self, token: &str) -> Option<bool> {
         let proxies = held(&self.proxies);
         proxies
             .knows(token)
@@ -269,7 +269,7 @@ impl Polls {
     }
 
     /// Stores the outcome of a proxy's poll.
-    pub fn handle_proxy(&self, token: &str, outcome: Outcome<ProxyStats>) {
+    pub(crate) fn handle_proxy(&self, token: &str, outcome: Outcome<ProxyStats>) {
         held(&self.proxies).insert(token, outcome, unixtime());
     }
 
@@ -322,20 +322,20 @@ impl Polls {
     }
 
     /// By sentinel address.
-    pub fn sentinels(&self) -> BTreeMap<String, SentinelStats> {
+    pub(crate) fn sentinels(&self) -> BTreeMap<String, SentinelStats> {
         let answers = held(&self.sentinels).clone();
         answers.shown()
     }
 
     /// Returns the memory limit that a server last reported, even if it hangs now.
-    pub fn maxmemory(&self, addr: &str) -> Option<u64> {
+    pub(crate) fn maxmemory(&self, addr: &str) -> Option<u64> {
         let servers = held(&self.servers);
         let fields = servers.get(addr)?.fields();
         fields.get("maxmemory")?.parse().ok()
     }
 
     /// Returns the `INFO` of a server, unless its last poll failed.
-    pub fn server(&self, addr: &str) -> Option<Fields> {
+    pub(crate) fn server(&self, addr: &str) -> Option<Fields> {
         let servers = held(&self.servers);
         servers.newest(addr).map(Info::fields)
     }
@@ -358,7 +358,7 @@ impl Polls {
     }
 
     /// The last answer of one sentinel, unless it failed to give one.
-    pub fn sentinel(&self, addr: &str) -> Option<SentinelStats> {
+    pub(crate) fn sentinel(&self, addr: &str) -> Option<SentinelStats> {
         let sentinels = held(&self.sentinels);
         sentinels.newest(addr).cloned()
     }
@@ -370,7 +370,7 @@ impl Polls {
 
     /// Returns whether a sentinel reports the in-sync set of this monitor as empty; `None` if none
     /// reports a set.
-    pub fn is_set_empty(&self, monitor: &str) -> Option<bool> {
+    pub(crate) fn is_set_empty(&self, monitor: &str) -> Option<bool> {
         let sentinels = held(&self.sentinels);
         let sets = sentinels.answering().filter_map(|(_, stats, _)| {
             let set = stats.sentinel.get(monitor)?.master.get("in-sync-set")?;
@@ -391,7 +391,7 @@ impl Polls {
     }
 
     /// Returns the signal for each poll of this sentinel, successful or not. It has one waiter.
-    pub fn sentinel_asked(&self, addr: &str) -> Arc<Notify> {
+    pub(crate) fn sentinel_asked(&self, addr: &str) -> Arc<Notify> {
         held(&self.asked)
             .entry(addr.to_owned())
             .or_default()
@@ -399,13 +399,13 @@ impl Polls {
     }
 
     /// Returns the run id that a server last reported.
-    pub fn run_id(&self, addr: &str) -> Option<String> {
+    pub(crate) fn run_id(&self, addr: &str) -> Option<String> {
         let servers = held(&self.servers);
         servers.get(addr)?.field("run_id").map(str::to_owned)
     }
 
     /// The server that has a run id.
-    pub fn server_of(&self, run_id: &str) -> Option<String> {
+    pub(crate) fn server_of(&self, run_id: &str) -> Option<String> {
         let servers = held(&self.servers);
         let has = |info: &Info| info.field("run_id") == Some(run_id);
         let found = servers.good().find(|(_, info)| has(info));
@@ -413,7 +413,7 @@ impl Polls {
     }
 
     /// How many do not answer, and for how long.
-    pub fn silence(&self) -> [Silence; 3] {
+    pub(crate) fn silence(&self) -> [Silence; 3] {
         fn of<F: PeerStats>(kind: &'static str, answers: &Answers<F>) -> Silence {
             Silence {
                 kind,
@@ -429,7 +429,7 @@ impl Polls {
     }
 
     /// Returns the number of worker stalls by token, for the proxies that report it.
-    pub fn stalls(&self) -> BTreeMap<String, u64> {
+    pub(crate) fn stalls(&self) -> BTreeMap<String, u64> {
         let proxies = held(&self.proxies);
         let stalls = proxies
             .good()
@@ -441,7 +441,7 @@ impl Polls {
 
 /// The peers of one kind that do not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Silence {
+pub(crate) struct Silence {
     /// `server`, `proxy` or `sentinel`.
     pub kind: &'static str,
     /// How many do not answer.

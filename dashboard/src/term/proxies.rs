@@ -30,7 +30,7 @@ const STALE_PREFIX: &str = "stale dashboard, term ";
 
 /// The admin API of proxies. Each call says the term; a change is sent only within the lease.
 #[derive(Clone, Debug)]
-pub struct ProxyApi {
+pub(crate) struct ProxyApi {
     client: Client,
     lease: Lease,
     audit: AuditLog,
@@ -41,26 +41,26 @@ pub struct ProxyApi {
 
 /// Polls the statistics of one proxy.
 #[derive(Debug)]
-pub struct StatsLine {
+pub(crate) struct StatsLine {
     connection: Connection,
     path: String,
 }
 
 impl StatsLine {
     /// Whether it leads to this address.
-    pub fn leads_to(&self, addr: &str) -> bool {
+    pub(crate) fn leads_to(&self, addr: &str) -> bool {
         self.connection.addr() == addr
     }
 
     /// Returns the statistics, without the expensive ones.
-    pub async fn ask(&mut self) -> Result<ProxyStats, ClientError> {
+    pub(crate) async fn ask(&mut self) -> Result<ProxyStats, ClientError> {
         self.connection.get(&self.path).await
     }
 }
 
 impl ProxyApi {
     /// The API with the secrets of a product, for a leader.
-    pub fn new(settings: &Settings, lease: Lease, audit: AuditLog) -> Self {
+    pub(crate) fn new(settings: &Settings, lease: Lease, audit: AuditLog) -> Self {
         let term = lease.term().to_string();
         let client = Client::new(CONNECT_MAX, CALL_MAX).with_password(&settings.admin_auth);
         Self {
@@ -74,7 +74,7 @@ impl ProxyApi {
     }
 
     /// Who the proxy at `addr` is.
-    pub async fn model(&self, addr: &str) -> Result<Proxy, ClientError> {
+    pub(crate) async fn model(&self, addr: &str) -> Result<Proxy, ClientError> {
         let path = "/api/proxy/model";
         if addr.parse::<std::net::SocketAddr>().is_ok() {
             return self.client.get(addr, path).await;
@@ -114,7 +114,7 @@ impl ProxyApi {
     }
 
     /// Whether the proxy takes our secret.
-    pub async fn xping(&self, addr: &str, token: &str) -> Result<(), ClientError> {
+    pub(crate) async fn xping(&self, addr: &str, token: &str) -> Result<(), ClientError> {
         let xauth = self.xauth(token);
         self.client
             .get::<String>(addr, &format!("/api/proxy/xping/{xauth}"))
@@ -126,7 +126,7 @@ impl ProxyApi {
     ///
     /// # Errors
     /// Which of the two failed, and why.
-    pub async fn identify(&self, addr: &str) -> Result<Box<Proxy>, (String, String)> {
+    pub(crate) async fn identify(&self, addr: &str) -> Result<Box<Proxy>, (String, String)> {
         let failed = |what: &str, cause: ClientError| (what.to_owned(), cause.to_string());
         let proxy = self.model(addr).await;
         let proxy = proxy.map_err(|cause| failed("fetch model", cause))?;
@@ -136,7 +136,7 @@ impl ProxyApi {
     }
 
     /// Returns a connection for polling the statistics of a proxy.
-    pub fn stats_line(&self, proxy: &Proxy) -> StatsLine {
+    pub(crate) fn stats_line(&self, proxy: &Proxy) -> StatsLine {
         StatsLine {
             connection: self
                 .client
@@ -147,18 +147,18 @@ impl ProxyApi {
     }
 
     /// The slots that it holds.
-    pub async fn slots(&self, proxy: &Proxy) -> Result<Vec<Slot>, ClientError> {
+    pub(crate) async fn slots(&self, proxy: &Proxy) -> Result<Vec<Slot>, ClientError> {
         let path = format!("/api/proxy/slots/{}", self.xauth(&proxy.token));
         self.client.get(&proxy.admin_addr, &path).await
     }
 
     /// Returns the certificate files that it uses.
-    pub async fn certificates(&self, addr: &str) -> Result<Vec<Certificate>, ClientError> {
+    pub(crate) async fn certificates(&self, addr: &str) -> Result<Vec<Certificate>, ClientError> {
         self.client.get(addr, "/certificates").await
     }
 
     /// Returns its slow log.
-    pub async fn slow_log(&self, proxy: &Proxy) -> Result<Vec<SlowRequest>, ClientError> {
+    pub(crate) async fn slow_log(&self, proxy: &Proxy) -> Result<Vec<SlowRequest>, ClientError> {
         let path = format!("/api/proxy/slowlog/{}", self.xauth(&proxy.token));
         self.client.get(&proxy.admin_addr, &path).await
     }
@@ -188,19 +188,24 @@ impl ProxyApi {
     }
 
     /// One word for all of them, from a proxy that knows how to say it.
-    pub async fn slots_digest(&self, proxy: &Proxy) -> Result<String, ClientError> {
+    pub(crate) async fn slots_digest(&self, proxy: &Proxy) -> Result<String, ClientError> {
         let path = format!("/api/proxy/slots/digest/{}", self.xauth(&proxy.token));
         self.client.get(&proxy.admin_addr, &path).await
     }
 
     /// Sends slots to the proxy. The number identifies the newer of two fills, in case this one is
     /// delayed; proxies of Codis 3.2 ignore it.
-    pub async fn fill(&self, proxy: &Proxy, fill: u64, slots: &[&Slot]) -> Result<(), ClientError> {
+    pub(crate) async fn fill(
+        &self,
+        proxy: &Proxy,
+        fill: u64,
+        slots: &[&Slot],
+    ) -> Result<(), ClientError> {
         self.fill_with(&self.client, proxy, fill, slots).await
     }
 
     /// Sends slots like [`ProxyApi::fill`], with the layout that they belong to.
-    pub async fn fill_at(
+    pub(crate) async fn fill_at(
         &self,
         proxy: &Proxy,
         (fill, layout): (u64, &Layout),
@@ -236,7 +241,7 @@ impl ProxyApi {
     }
 
     /// Confirms that the proxy has the current routes after this number of stalls.
-    pub async fn lift_fence(&self, proxy: &Proxy, stalls: u64) -> Result<(), ClientError> {
+    pub(crate) async fn lift_fence(&self, proxy: &Proxy, stalls: u64) -> Result<(), ClientError> {
         let path = format!("/api/proxy/fence/{}/{stalls}", self.xauth(&proxy.token));
         let client = self.client.with_total_timeout(STATS_MAX);
         self.change(client.put::<String>(&proxy.admin_addr, &path))
@@ -244,17 +249,17 @@ impl ProxyApi {
     }
 
     /// Lets the proxy accept clients.
-    pub async fn start(&self, audit: &Audit, proxy: &Proxy) -> Result<(), ClientError> {
+    pub(crate) async fn start(&self, audit: &Audit, proxy: &Proxy) -> Result<(), ClientError> {
         self.put(audit, proxy, "start").await
     }
 
     /// Ends it.
-    pub async fn shutdown(&self, audit: &Audit, proxy: &Proxy) -> Result<(), ClientError> {
+    pub(crate) async fn shutdown(&self, audit: &Audit, proxy: &Proxy) -> Result<(), ClientError> {
         self.put(audit, proxy, "shutdown").await
     }
 
     /// Sends the number of replicas that must have a write.
-    pub async fn write_ack(&self, proxy: &Proxy, mode: WriteAck) -> Result<(), ClientError> {
+    pub(crate) async fn write_ack(&self, proxy: &Proxy, mode: WriteAck) -> Result<(), ClientError> {
         let (xauth, replicas) = (self.xauth(&proxy.token), mode.replicas());
         let path = format!("/api/proxy/write-ack/{xauth}/{replicas}");
         self.change(self.client.put::<String>(&proxy.admin_addr, &path))
@@ -262,7 +267,7 @@ impl ProxyApi {
     }
 
     /// Sends the sentinels of the product.
-    pub async fn sentinels(
+    pub(crate) async fn sentinels(
         &self,
         audit: &Audit,
         proxy: &Proxy,

@@ -7,10 +7,10 @@ use tokio::task::AbortHandle;
 
 /// The last scan of this leader.
 #[derive(Debug, Default)]
-pub struct Scanner(Mutex<Scan>);
+pub(crate) struct Scanner(Mutex<Scan>);
 
 #[derive(Debug, Default)]
-pub struct Scan {
+pub(crate) struct Scan {
     pub report: BigKeys,
     /// The groups that have not been scanned to the end yet.
     pub pending: Vec<u32>,
@@ -18,17 +18,17 @@ pub struct Scan {
 }
 
 impl Scanner {
-    pub fn scan(&self) -> MutexGuard<'_, Scan> {
+    pub(crate) fn scan(&self) -> MutexGuard<'_, Scan> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the progress and the result.
-    pub fn report(&self) -> BigKeys {
+    pub(crate) fn report(&self) -> BigKeys {
         self.scan().report.clone()
     }
 
     /// Ends a scan that is running. What it has found stays.
-    pub fn cancel(&self) {
+    pub(crate) fn cancel(&self) {
         let Scan {
             report,
             pending,

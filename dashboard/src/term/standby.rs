@@ -40,13 +40,13 @@ use proof::Proof;
 pub(crate) use offer::OFFER_HEADER;
 
 /// The route at which each dashboard reports the leader.
-pub const LEADER_PATH: &str = "/topom/leader";
+pub(crate) const LEADER_PATH: &str = "/topom/leader";
 /// Says that a dashboard passed the call on, so that the next one does not.
-pub const FORWARDED: HeaderName = HeaderName::from_static("x-codis-forwarded");
+pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("x-codis-forwarded");
 /// The admin address of a standby that asks who leads.
 pub(crate) const STANDBY_HEADER: &str = "x-codis-standby";
 /// The age, in seconds, of an answer from a standby's own records.
-pub const STALE: HeaderName = HeaderName::from_static(http::STALE);
+pub(crate) const STALE: HeaderName = HeaderName::from_static(http::STALE);
 
 /// How long a connection to the leader may take to open.
 const DIAL_MAX: Duration = Duration::from_millis(500);
@@ -64,7 +64,7 @@ const BODY_BYTES_MAX: usize = codis_runtime::http::RESPONSE_BYTES_MAX;
 /// What a dashboard knows about who leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Who {
+pub(crate) struct Who {
     /// Whether this one does.
     pub leading: bool,
     /// The address of the one that does, as far as is known.
@@ -92,7 +92,7 @@ struct Records {
 
 /// What a dashboard needs while it does not lead.
 #[derive(Debug)]
-pub struct Standby {
+pub(crate) struct Standby {
     settings: Settings,
     model: Topom,
     store: Store,
@@ -111,7 +111,7 @@ pub struct Standby {
 
 impl Standby {
     /// A standby that knows nothing yet.
-    pub fn new(settings: Settings, model: Topom, store: Store, forwards: Forwards) -> Self {
+    pub(crate) fn new(settings: Settings, model: Topom, store: Store, forwards: Forwards) -> Self {
         let known = Known {
             leader: None,
             since: Instant::now(),
@@ -136,7 +136,7 @@ impl Standby {
 
     /// Sets the leader's address, if there is a leader. A record with this dashboard's own address
     /// was left behind by an earlier process.
-    pub fn set_leader(&self, leader: Option<String>) {
+    pub(crate) fn set_leader(&self, leader: Option<String>) {
         let leader = leader.filter(|addr| *addr != self.model.admin_addr);
         self.known.send_if_modified(|known| {
             let changed = known.leader != leader;
@@ -168,13 +168,13 @@ impl Standby {
     }
 
     /// Replaces the records from which it answers while no leader does.
-    pub fn set_records(&self, cluster: Arc<Cluster>) {
+    pub(crate) fn set_records(&self, cluster: Arc<Cluster>) {
         let read = Instant::now();
         *self.lock() = Some(Records { cluster, read });
     }
 
     /// Reloads the records periodically while another dashboard leads.
-    pub async fn keep_reading(&self, mut leads: watch::Receiver<bool>) {
+    pub(crate) async fn keep_reading(&self, mut leads: watch::Receiver<bool>) {
         loop {
             if leads.wait_for(|leads| !leads).await.is_err() {
                 return;
@@ -195,7 +195,7 @@ impl Standby {
     }
 
     /// Checks periodically that the leader still leads, while this dashboard does not.
-    pub async fn keep_asking(&self, mut leads: watch::Receiver<bool>) {
+    pub(crate) async fn keep_asking(&self, mut leads: watch::Receiver<bool>) {
         let mut known = self.known.subscribe();
         loop {
             if leads.wait_for(|leads| !leads).await.is_err() {
@@ -217,7 +217,7 @@ impl Standby {
     ///
     /// # Errors
     /// Why not.
-    pub fn readiness(&self) -> Result<(), String> {
+    pub(crate) fn readiness(&self) -> Result<(), String> {
         match &self.known.borrow().leader {
             Some(leader) => self.proof.check(leader),
             None => Err(self.nobody()),
@@ -225,7 +225,7 @@ impl Standby {
     }
 
     /// Who leads.
-    pub fn who(&self) -> Who {
+    pub(crate) fn who(&self) -> Who {
         let age = self.lock().as_ref().map(|records| millis(records.read));
         Who {
             leading: false,
@@ -236,7 +236,7 @@ impl Standby {
     }
 
     /// Answers a call: by the leader, or from the own records.
-    pub async fn answer(&self, request: Request) -> Response {
+    pub(crate) async fn answer(&self, request: Request) -> Response {
         let leader = self.known.borrow().leader.clone();
         let Some(leader) = leader else {
             let own = self.own(request.method(), request.uri().path());
@@ -369,7 +369,7 @@ impl Standby {
     }
 
     /// The records as they were read last.
-    pub fn cluster(&self) -> Option<Arc<Cluster>> {
+    pub(crate) fn cluster(&self) -> Option<Arc<Cluster>> {
         self.lock().as_ref().map(|records| records.cluster.clone())
     }
 

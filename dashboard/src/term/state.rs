@@ -19,14 +19,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::base::failure::{Failure, Kind};
 
-pub use codis_topom::dashboard::{Audit, Behind, View};
+pub(crate) use codis_topom::dashboard::{Audit, Behind, View};
 
 /// Messages that wait for the owner; further senders wait to queue.
-pub const QUEUE_MAX: usize = 1024;
+pub(crate) const QUEUE_MAX: usize = 1024;
 
 /// Why a change was not made.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// A rule forbids it, or the store did not take it.
     #[error(transparent)]
     Edit(#[from] EditError),
@@ -47,7 +47,7 @@ impl From<Error> for Failure {
 
 /// What is shown beside the records.
 #[derive(Clone, Debug, Default)]
-pub struct Shown {
+pub(crate) struct Shown {
     /// How far each proxy is, by token.
     pub proxies: BTreeMap<String, ProxyState>,
     /// The progress of the migrations.
@@ -58,7 +58,7 @@ pub struct Shown {
 
 /// What reaches the owner.
 #[derive(Debug)]
-pub enum Message {
+pub(crate) enum Message {
     /// A request, and where its answer goes.
     Asked(Request, oneshot::Sender<Reply>),
     /// Something happened.
@@ -67,7 +67,7 @@ pub enum Message {
 
 /// The handle. Clones refer to the same machine.
 #[derive(Clone, Debug)]
-pub struct State {
+pub(crate) struct State {
     messages: mpsc::Sender<Message>,
     view: watch::Receiver<View>,
     shown: watch::Receiver<Arc<Shown>>,
@@ -75,7 +75,7 @@ pub struct State {
 
 impl State {
     /// Creates a handle from the owner's channels.
-    pub const fn new(
+    pub(crate) const fn new(
         messages: mpsc::Sender<Message>,
         view: watch::Receiver<View>,
         shown: watch::Receiver<Arc<Shown>>,
@@ -88,22 +88,22 @@ impl State {
     }
 
     /// The newest snapshot.
-    pub fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         self.view.borrow().clone()
     }
 
     /// The newest records.
-    pub fn cluster(&self) -> Arc<Cluster> {
+    pub(crate) fn cluster(&self) -> Arc<Cluster> {
         self.view.borrow().cluster.clone()
     }
 
     /// Gets each new snapshot.
-    pub fn subscribe(&self) -> watch::Receiver<View> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<View> {
         self.view.clone()
     }
 
     /// What is shown beside the records, a few milliseconds ago.
-    pub fn shown(&self) -> Arc<Shown> {
+    pub(crate) fn shown(&self) -> Arc<Shown> {
         self.shown.borrow().clone()
     }
 
@@ -123,7 +123,7 @@ impl State {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn edit(
+    pub(crate) async fn edit(
         &self,
         audit: Audit,
         decide: impl FnOnce(&Cluster) -> Edit + Send + 'static,
@@ -153,13 +153,18 @@ impl State {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn reload(&self) -> Result<View, Error> {
+    pub(crate) async fn reload(&self) -> Result<View, Error> {
         self.edited(Request::Reload).await
     }
 
     /// Waits at most `limit` until every proxy that may serve clients holds these slots as of
     /// `revision`. Returns the proxies that are behind.
-    pub async fn push(&self, slots: Vec<u16>, revision: u64, limit: Duration) -> Vec<Behind> {
+    pub(crate) async fn push(
+        &self,
+        slots: Vec<u16>,
+        revision: u64,
+        limit: Duration,
+    ) -> Vec<Behind> {
         self.try_push(slots, revision, limit)
             .await
             .unwrap_or_default()
@@ -187,7 +192,7 @@ impl State {
     ///
     /// # Errors
     /// The dashboard stops.
-    pub async fn refill(&self, slots: Vec<u16>) -> Result<(), Failure> {
+    pub(crate) async fn refill(&self, slots: Vec<u16>) -> Result<(), Failure> {
         self.done(Request::Refill(slots)).await
     }
 
@@ -195,7 +200,7 @@ impl State {
     ///
     /// # Errors
     /// Why it is not.
-    pub async fn promote(
+    pub(crate) async fn promote(
         &self,
         audit: Audit,
         (group, server): (u32, String),
@@ -214,7 +219,12 @@ impl State {
     ///
     /// # Errors
     /// Why it is not.
-    pub async fn register(&self, audit: Audit, addr: &str, is_new: bool) -> Result<(), Failure> {
+    pub(crate) async fn register(
+        &self,
+        audit: Audit,
+        addr: &str,
+        is_new: bool,
+    ) -> Result<(), Failure> {
         let addr = addr.to_owned();
         self.done(Request::Register {
             audit,
@@ -228,7 +238,7 @@ impl State {
     ///
     /// # Errors
     /// Why it is not.
-    pub async fn start(&self, audit: Audit, token: &str) -> Result<(), Failure> {
+    pub(crate) async fn start(&self, audit: Audit, token: &str) -> Result<(), Failure> {
         let token = token.to_owned();
         self.done(Request::Start { audit, token }).await
     }
@@ -237,7 +247,7 @@ impl State {
     ///
     /// # Errors
     /// Why it stays on record.
-    pub async fn remove_proxy(
+    pub(crate) async fn remove_proxy(
         &self,
         audit: Audit,
         token: &str,
@@ -256,7 +266,7 @@ impl State {
     ///
     /// # Errors
     /// The change is refused, or the store has failed.
-    pub async fn change_pins(&self, audit: Audit, change: PinChange) -> Result<(), Failure> {
+    pub(crate) async fn change_pins(&self, audit: Audit, change: PinChange) -> Result<(), Failure> {
         self.done(Request::Pins(audit, change)).await
     }
 
@@ -264,7 +274,7 @@ impl State {
     ///
     /// # Errors
     /// The procedure failed, or the dashboard is shutting down.
-    pub async fn run(&self, audit: Audit, task: Task) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, audit: Audit, task: Task) -> Result<(), Failure> {
         self.done(Request::Run(audit, task)).await
     }
 
@@ -272,22 +282,22 @@ impl State {
     ///
     /// # Errors
     /// The dashboard stops.
-    pub async fn settle_conflicts(&self) -> Result<(), Failure> {
+    pub(crate) async fn settle_conflicts(&self) -> Result<(), Failure> {
         self.done(Request::Settle).await
     }
 
     /// Passes on a sentinel's report.
-    pub async fn handle_said(&self, said: Said) {
+    pub(crate) async fn handle_said(&self, said: Said) {
         self.happened(Input::Said(said)).await;
     }
 
     /// A call of the machine has ended.
-    pub async fn handle_answer(&self, id: u64, answer: Answer) {
+    pub(crate) async fn handle_answer(&self, id: u64, answer: Answer) {
         self.happened(Input::Answered { id, answer }).await;
     }
 
     /// Something happened.
-    pub async fn happened(&self, input: Input) {
+    pub(crate) async fn happened(&self, input: Input) {
         // It fails only when the dashboard stops.
         let _ = self.messages.send(Message::Happened(input)).await;
     }

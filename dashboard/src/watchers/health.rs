@@ -16,7 +16,7 @@ use crate::watchers::stats;
 const JUDGE_EVERY: u64 = 15;
 
 /// Runs until the task is aborted.
-pub async fn watch(context: Arc<Context>) {
+pub(crate) async fn watch(context: Arc<Context>) {
     let mut seconds = tokio::time::interval(Duration::from_secs(1));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for second in 0_u64.. {

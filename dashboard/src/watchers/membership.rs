@@ -14,7 +14,7 @@ use crate::term::context::Context;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-pub fn of(cluster: &Cluster, proxy: &Proxy) -> Membership {
+pub(crate) fn of(cluster: &Cluster, proxy: &Proxy) -> Membership {
     let others = cluster.proxies().filter(|it| it.token != proxy.token);
     let drained = &cluster.maintenance().drained;
     Membership {
@@ -35,7 +35,7 @@ fn current(context: &Context, cluster: &Cluster, proxy: &Proxy) -> Membership {
 }
 
 /// Sends a proxy its membership. An old one refuses it, which must not hold up anything else.
-pub async fn send(context: &Context, proxy: &Proxy) {
+pub(crate) async fn send(context: &Context, proxy: &Proxy) {
     let membership = current(context, &context.state.cluster(), proxy);
     if let Err(error) = context.proxies.membership(proxy, &membership).await {
         tracing::debug!(proxy = proxy.admin_addr, %error, "the proxy did not accept its peers");
@@ -43,7 +43,7 @@ pub async fn send(context: &Context, proxy: &Proxy) {
 }
 
 /// Updates the proxies that report another membership, until the term ends.
-pub async fn manage(context: Arc<Context>) {
+pub(crate) async fn manage(context: Arc<Context>) {
     let mut views = context.state.subscribe();
     loop {
         let cluster = views.borrow_and_update().cluster.clone();

@@ -11,10 +11,10 @@ use codis_transfer::OVERTAKEN;
 
 use crate::term::context::Context;
 
-pub use capabilities::{stranded, way};
+pub(crate) use capabilities::{stranded, way};
 
 /// The section of the statistics, with the settings that are on record.
-pub fn section(context: &Context, cluster: &Cluster) -> SlotActionSection {
+pub(crate) fn section(context: &Context, cluster: &Cluster) -> SlotActionSection {
     let (actions, shown) = (cluster.slot_actions(), context.state.shown());
     // Finished slots may still have outdated keys at the source; they are not shown.
     let is_moving = |one: &&mover::Progress| {

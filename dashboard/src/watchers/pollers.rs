@@ -22,19 +22,19 @@ use futures_util::FutureExt as _;
 use futures_util::future::join;
 use tokio::task::JoinSet;
 
-pub use followed::Followed;
-pub use sentinels::monitored;
-pub use servers::settle;
+pub(crate) use followed::Followed;
+pub(crate) use sentinels::monitored;
+pub(crate) use servers::settle;
 
 use self::delays::Kind;
 use crate::base::task_per_key::Keyed;
 use crate::term::context::Context;
 
 /// How long an answer may take.
-pub const ANSWER_MAX: Duration = Duration::from_secs(1);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Runs a poller for each server, spare and sentinel on record.
-pub async fn watch(context: Arc<Context>) {
+pub(crate) async fn watch(context: Arc<Context>) {
     let mut others = JoinSet::new();
     others.spawn(probes::run(context.clone()));
     others.spawn(losses::poll(context.clone()));

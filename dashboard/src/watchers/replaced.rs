@@ -12,7 +12,7 @@ use crate::term::state::Audit;
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Runs until the term ends.
-pub async fn remove_proxies(context: Arc<Context>) {
+pub(crate) async fn remove_proxies(context: Arc<Context>) {
     let (mut suspects, mut newcomers) = (Vec::new(), Newcomers::new(&context.state.cluster()));
     loop {
         tokio::time::sleep(CHECK_EVERY).await;

@@ -27,13 +27,13 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const TUNE_MAX: Duration = Duration::from_secs(1);
 
 /// Runs until the term ends.
-pub async fn manage(context: Arc<Context>) {
+pub(crate) async fn manage(context: Arc<Context>) {
     // A server that hangs while it is configured must not make the machine miss a poll.
     join(follow(&context), tune_all(&context)).await;
 }
 
 /// Returns the syncs as of the last polls, by server.
-pub fn progress(context: &Context) -> BTreeMap<String, SyncProgress> {
+pub(crate) fn progress(context: &Context) -> BTreeMap<String, SyncProgress> {
     advance(context).progress()
 }
 

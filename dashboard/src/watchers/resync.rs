@@ -17,7 +17,7 @@ use crate::term::state::Audit;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs until the term ends.
-pub async fn manage(context: Arc<Context>) {
+pub(crate) async fn manage(context: Arc<Context>) {
     let (origin, mut attempts) = (Instant::now(), Attempts::default());
     loop {
         beat::next(CHECK_EVERY).await;

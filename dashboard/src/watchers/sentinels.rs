@@ -9,11 +9,11 @@ mod listen;
 mod sync;
 mod wanted;
 
-pub use control::{add, quiet, remove, resync_all};
-pub use ensure::forget;
-pub use failovers::failovers;
-pub use listen::listen_all;
-pub use sync::Reconciler;
+pub(crate) use control::{add, quiet, remove, resync_all};
+pub(crate) use ensure::forget;
+pub(crate) use failovers::failovers;
+pub(crate) use listen::listen_all;
+pub(crate) use sync::Reconciler;
 
 use codis_runtime::peer::{Error, Peer};
 

@@ -19,7 +19,7 @@ use crate::term::polls::unixtime;
 use crate::watchers::{migrations, placement, replication};
 
 /// `GET /topom`.
-pub fn overview(context: &Context) -> Overview {
+pub(crate) fn overview(context: &Context) -> Overview {
     Overview {
         version: build::version(),
         compile: build::compile(),
@@ -75,12 +75,12 @@ pub(crate) fn missing_protections(context: &Context, status: &Status) -> Vec<Mis
 }
 
 /// `GET /topom/stats`, from the newest snapshot and the last answers.
-pub fn stats(context: &Context) -> Stats {
+pub(crate) fn stats(context: &Context) -> Stats {
     with_servers(context, context.polls.servers())
 }
 
 /// Like [`stats`], with these polls of the servers.
-pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -> Stats {
+pub(crate) fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -> Stats {
     // Taken first, so that the judge sees the records and the counters of proxies in order.
     let mut judge = context.health.judge();
     let (cluster, now) = (context.state.cluster(), unixtime());
@@ -225,6 +225,6 @@ fn blocked_by(
 }
 
 /// `GET /topom/slots/ranges`: neighbours with the same group and action are one.
-pub fn ranges(slots: &[SlotMapping]) -> Vec<SlotRange> {
+pub(crate) fn ranges(slots: &[SlotMapping]) -> Vec<SlotRange> {
     SlotRange::of(slots)
 }

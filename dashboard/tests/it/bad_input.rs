@@ -24,14 +24,14 @@ const WRONG_SECRET: &str = "invalid xauth, please check product name & auth";
 
 /// A route as written in the source code.
 #[derive(Clone, Debug)]
-pub struct Route {
+pub(crate) struct Route {
     pub method: &'static str,
     /// With its parameters in braces.
     pub path: String,
 }
 
 /// All routes of the API.
-pub fn routes() -> Vec<Route> {
+pub(crate) fn routes() -> Vec<Route> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut files = vec![folder.join("api.rs")];
     files.extend(files_below(&folder.join("api")));

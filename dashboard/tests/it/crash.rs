@@ -39,7 +39,7 @@ const UNANSWERED: &str = "store.write.unanswered";
 
 /// Which process finishes the work of a dead leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heir {
+pub(crate) enum Heir {
     /// Another process, started afterwards.
     Restart,
     /// A standby that was already running.
@@ -48,7 +48,7 @@ pub enum Heir {
 
 /// The store, the successor, the crash points and the writes to test.
 #[derive(Clone)]
-pub struct Plan {
+pub(crate) struct Plan {
     ground: Ground,
     heir: Heir,
     points: &'static [&'static str],

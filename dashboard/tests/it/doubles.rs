@@ -22,7 +22,7 @@ use codis_bed::product::PRODUCT;
 
 /// A proxy that accepts slots, and hangs on request.
 #[derive(Clone)]
-pub struct ProxyDouble {
+pub(crate) struct ProxyDouble {
     pub addr: String,
     pub token: String,
     hangs: Arc<AtomicBool>,
@@ -33,7 +33,7 @@ pub struct ProxyDouble {
 }
 
 impl ProxyDouble {
-    pub async fn start(token: &str) -> Self {
+    pub(crate) async fn start(token: &str) -> Self {
         let listener = http::bind("127.0.0.1:0").await.unwrap();
         let double = Self {
             addr: listener.local_addr().unwrap().to_string(),
@@ -48,27 +48,27 @@ impl ProxyDouble {
     }
 
     /// Makes every call hang, as a stopped process does, or ends that.
-    pub fn hang(&self, hangs: bool) {
+    pub(crate) fn hang(&self, hangs: bool) {
         self.hangs.store(hangs, Ordering::SeqCst);
     }
 
     /// Forgets everything, as a restart does.
-    pub fn forget(&self) {
+    pub(crate) fn forget(&self) {
         self.slots.lock().unwrap().clear();
         self.online.store(false, Ordering::SeqCst);
     }
 
     /// The term of each call so far in order, and whether it was a change; 0 if it had none.
-    pub fn terms(&self) -> Vec<(u64, bool)> {
+    pub(crate) fn terms(&self) -> Vec<(u64, bool)> {
         self.terms.lock().unwrap().clone()
     }
 
     /// Whether a dashboard started it.
-    pub fn started(&self) -> bool {
+    pub(crate) fn started(&self) -> bool {
         self.online.load(Ordering::SeqCst)
     }
 
-    pub fn slot(&self, id: u16) -> Option<Slot> {
+    pub(crate) fn slot(&self, id: u16) -> Option<Slot> {
         self.slots.lock().unwrap().get(&id).cloned()
     }
 
@@ -143,14 +143,14 @@ impl ProxyDouble {
 }
 
 /// A sentinel that reports the test's topology: in `SENTINEL TOPOLOGY`, and at once on `+topology`.
-pub struct SentinelDouble {
+pub(crate) struct SentinelDouble {
     pub addr: String,
     server: Fake,
     record: Arc<Mutex<Option<String>>>,
 }
 
 impl SentinelDouble {
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let record = Arc::<Mutex<Option<String>>>::default();
         let shared = record.clone();
         let server = Fake::start(move |words, client| match words {
@@ -171,7 +171,7 @@ impl SentinelDouble {
     }
 
     /// Reports that `master` leads `group` at `epoch`.
-    pub fn say(&self, group: u32, epoch: u64, master: &str) {
+    pub(crate) fn say(&self, group: u32, epoch: u64, master: &str) {
         let record = Topology {
             in_sync: None,
             member_has_acks: false,

@@ -44,18 +44,18 @@ async fn migrate(product: &Product, slot: u16, group: u32) {
     .await;
 }
 
-pub async fn connect(addr: &str, db: u16) -> Peer {
+pub(crate) async fn connect(addr: &str, db: u16) -> Peer {
     let mut peer = Peer::connect(addr, "", ANSWER_MAX).await.unwrap();
     let () = ask(&mut peer, &["SELECT", &db.to_string()]).await.unwrap();
     peer
 }
 
-pub async fn ask<T: FromRedisValue>(peer: &mut Peer, words: &[&str]) -> Result<T, Error> {
+pub(crate) async fn ask<T: FromRedisValue>(peer: &mut Peer, words: &[&str]) -> Result<T, Error> {
     peer.call(redis::cmd(words[0]).arg(&words[1..])).await
 }
 
 /// Changes pins, and returns the refusal if there is one.
-pub async fn change(board: &Dashboard, path: &str) -> Option<String> {
+pub(crate) async fn change(board: &Dashboard, path: &str) -> Option<String> {
     let answer = board.try_put(path, "").await;
     (answer.status != 200).then(|| answer.cause())
 }

@@ -1,7 +1,7 @@
 //! Changes of the members and the master of a group.
 
 pub mod admission;
-pub mod handover;
+pub(crate) mod handover;
 pub mod inquiry;
 pub mod promote;
-pub mod sync;
+pub(crate) mod sync;

@@ -12,7 +12,8 @@ use std::fmt;
 use codis_core::time::CLOCK_SKEW_MAX;
 use codis_core::write_ack::WriteAck;
 
-pub use product::{Group, Limits, Process, Product, Server, quorum};
+pub(crate) use product::Limits;
+pub use product::{Group, Process, Product, Server, quorum};
 
 /// The connections that a server must have left for the dashboard, the sentinels and its replicas.
 const CLIENTS_SPARE: u64 = 32;

@@ -22,9 +22,9 @@ use codis_core::records::Term;
 use codis_core::time::Time;
 
 /// The interval between attempts to acquire a lock that another dashboard holds.
-pub const TRY_EVERY: Duration = Duration::from_millis(500);
+pub(crate) const TRY_EVERY: Duration = Duration::from_millis(500);
 /// The delay after a store error, and between attempts to read the records.
-pub const RETRY: Duration = Duration::from_secs(1);
+pub(crate) const RETRY: Duration = Duration::from_secs(1);
 /// How long a dashboard that has yielded leaves the lock to the others.
 const YIELD_PAUSE: Duration = Duration::from_secs(3);
 
@@ -120,7 +120,7 @@ impl Leader {
     }
 
     /// Returns true if this dashboard is the leader and its lease has not expired.
-    pub fn may_act(&self, now: Time) -> bool {
+    pub(crate) fn may_act(&self, now: Time) -> bool {
         matches!(self.state, State::Leading { until, .. } if now < until)
     }
 
@@ -172,7 +172,7 @@ impl Leader {
     }
 
     /// Handles the result of an attempt to acquire the lock.
-    pub fn handle_lock(&mut self, now: Time, outcome: LockOutcome) {
+    pub(crate) fn handle_lock(&mut self, now: Time, outcome: LockOutcome) {
         if self.state != State::Locking {
             return;
         }
@@ -190,7 +190,7 @@ impl Leader {
 
     /// Handles the result of storing the new term. `fenced` is false if that failed or the outcome
     /// is unknown.
-    pub fn handle_fenced(&mut self, fenced: bool) {
+    pub(crate) fn handle_fenced(&mut self, fenced: bool) {
         let State::Fencing { to, until } = self.state else {
             return;
         };
@@ -204,7 +204,7 @@ impl Leader {
     }
 
     /// Handles the result of reading the records.
-    pub fn handle_loaded(&mut self, now: Time, loaded: bool) {
+    pub(crate) fn handle_loaded(&mut self, now: Time, loaded: bool) {
         let State::Loading { term, until } = self.state else {
             return;
         };
@@ -218,7 +218,7 @@ impl Leader {
     }
 
     /// Sets the lock's expiry time to `renewed`.
-    pub fn handle_renewed(&mut self, renewed: Time) {
+    pub(crate) fn handle_renewed(&mut self, renewed: Time) {
         match &mut self.state {
             State::Fencing { until, .. }
             | State::Loading { until, .. }
@@ -233,27 +233,27 @@ impl Leader {
     }
 
     /// Handles the loss of the lock: the store revoked it or granted it to another dashboard.
-    pub fn handle_lost(&mut self, why: &str) {
+    pub(crate) fn handle_lost(&mut self, why: &str) {
         self.step_down(&format!("the lock is lost: {why}"));
     }
 
     /// Handles a refused write, or a proxy that has seen a higher term. Another dashboard is the
     /// leader, or was before the records were replaced by older ones. The next term will be above
     /// `seen`.
-    pub fn handle_refused(&mut self, why: &str, seen: Option<Term>) {
+    pub(crate) fn handle_refused(&mut self, why: &str, seen: Option<Term>) {
         self.seen = self.seen.max(seen.unwrap_or_default());
         self.step_down(&format!("another dashboard is the leader: {why}"));
     }
 
     /// Releases the lock, now that all work of the term has ended.
-    pub fn handle_stepped_down(&mut self) {
+    pub(crate) fn handle_stepped_down(&mut self) {
         if self.state == State::SteppingDown {
             self.release();
         }
     }
 
     /// Handles the release of the lock. If the release failed, the lock expires with its lease.
-    pub fn handle_released(&mut self, now: Time) {
+    pub(crate) fn handle_released(&mut self, now: Time) {
         if self.state == State::Releasing {
             let pause = std::mem::replace(&mut self.pause, TRY_EVERY);
             self.wait(now, pause);
@@ -261,7 +261,7 @@ impl Leader {
     }
 
     /// Shuts down. [`Leader::is_closed`] returns true once the lock is released.
-    pub fn handle_close(&mut self) {
+    pub(crate) fn handle_close(&mut self) {
         self.closing = true;
         match self.state {
             State::Waiting { .. } => self.state = State::Closed,

@@ -3,4 +3,4 @@
 pub mod form;
 pub mod form_cache;
 pub mod pulse;
-pub mod row;
+pub(crate) mod row;

@@ -121,7 +121,7 @@ impl Evidence {
     }
 
     /// Returns the proxy with the newest slot table, if any has one.
-    pub fn newest_proxy(&self) -> Option<&ProxyEvidence> {
+    pub(crate) fn newest_proxy(&self) -> Option<&ProxyEvidence> {
         let has_table = |it: &&ProxyEvidence| it.slots.iter().any(|it| !it.backend_addr.is_empty());
         let filled = self.proxies.iter().filter(has_table);
         filled.max_by_key(|it| (it.stamp.version, it.behind.is_empty()))
@@ -230,7 +230,7 @@ impl Evidence {
 }
 
 /// Returns the master of each group that the evidence shows.
-pub fn masters(cluster: &Cluster, evidence: &Evidence) -> BTreeMap<u32, String> {
+pub(crate) fn masters(cluster: &Cluster, evidence: &Evidence) -> BTreeMap<u32, String> {
     let groups = groups::all(cluster, evidence).into_iter();
     let master = |(id, it): (u32, groups::Found)| Some((id, it.servers.into_iter().next()?));
     groups.filter_map(master).collect()

@@ -41,7 +41,7 @@ struct State {
 }
 
 impl Throttle {
-    pub fn new() -> Arc<Self> {
+    pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::default(),
             hashing: Semaphore::new(1),
@@ -50,7 +50,7 @@ impl Throttle {
     }
 
     /// Runs `verify` on a blocking thread when it is this caller's turn, and returns its result.
-    pub async fn check(
+    pub(super) async fn check(
         self: &Arc<Self>,
         peer: Option<IpAddr>,
         name: &str,

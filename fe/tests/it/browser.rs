@@ -19,7 +19,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(60);
 const QUEUE_MAX: usize = 4096;
 
 /// A browser with one page.
-pub struct Browser {
+pub(crate) struct Browser {
     _process: Process,
     orders: File,
     answers: mpsc::Receiver<Value>,
@@ -35,7 +35,7 @@ pub struct Browser {
 
 impl Browser {
     /// Starts Chromium and opens `url`.
-    pub async fn open(bed: &Bed, url: &str) -> Self {
+    pub(crate) async fn open(bed: &Bed, url: &str) -> Self {
         need::program("chromium");
         let (orders, answers) = (bed.path("browser.in"), bed.path("browser.out"));
         for pipe in [&orders, &answers] {
@@ -79,13 +79,13 @@ impl Browser {
     }
 
     /// Has a reader there who answers when the browser asks for a password.
-    pub async fn sit_down(&mut self) {
+    pub(crate) async fn sit_down(&mut self) {
         let asks = json!({ "handleAuthRequests": true });
         self.call("Fetch.enable", asks).await;
     }
 
     /// The value of an expression in the page.
-    pub async fn eval(&mut self, expression: &str) -> Value {
+    pub(crate) async fn eval(&mut self, expression: &str) -> Value {
         let asked = json!({ "expression": expression, "returnByValue": true });
         let mut answer = self.call("Runtime.evaluate", asked).await;
         let thrown = &answer["exceptionDetails"];
@@ -94,12 +94,12 @@ impl Browser {
     }
 
     /// Waits until an expression is true.
-    pub async fn until(&mut self, what: &str, expression: &str) {
+    pub(crate) async fn until(&mut self, what: &str, expression: &str) {
         until(what, async || self.eval(expression).await == true).await;
     }
 
     /// All that a reader sees in the element that `selector` finds.
-    pub async fn text(&mut self, selector: &str) -> String {
+    pub(crate) async fn text(&mut self, selector: &str) -> String {
         let found = format!(
             "document.querySelector({})?.innerText ?? ''",
             json!(selector)
@@ -110,7 +110,7 @@ impl Browser {
 
     /// Clicks the first element that `selector` finds and whose text contains `text`, once it
     /// is there and can be clicked.
-    pub async fn click(&mut self, selector: &str, text: &str) {
+    pub(crate) async fn click(&mut self, selector: &str, text: &str) {
         let clicked = format!(
             "(() => {{ const found = [...document.querySelectorAll({})]\
              .find((one) => one.textContent.includes({}) && !one.disabled); \
@@ -123,13 +123,13 @@ impl Browser {
     }
 
     /// Waits until the element that `selector` finds shows `text`.
-    pub async fn shows(&mut self, selector: &str, text: &str) {
+    pub(crate) async fn shows(&mut self, selector: &str, text: &str) {
         let what = format!("{selector} shows {text}");
         until(&what, async || self.text(selector).await.contains(text)).await;
     }
 
     /// Types `text` over the value of a field, once it is there.
-    pub async fn fill(&mut self, selector: &str, text: &str) {
+    pub(crate) async fn fill(&mut self, selector: &str, text: &str) {
         let selected = format!(
             "(() => {{ const field = document.querySelector({}); field?.focus(); field?.select(); \
              return field !== null; }})()",
@@ -140,27 +140,27 @@ impl Browser {
     }
 
     /// Opens a view of the product.
-    pub async fn go(&mut self, view: &str) {
+    pub(crate) async fn go(&mut self, view: &str) {
         self.eval(&format!("location.hash = '{PRODUCT}/{view}'"))
             .await;
     }
 
     /// Presses a key.
-    pub async fn press(&mut self, key: &str, shift: bool) {
+    pub(crate) async fn press(&mut self, key: &str, shift: bool) {
         let modifiers = if shift { 8 } else { 0 };
         let event = json!({ "type": "keyDown", "key": key, "modifiers": modifiers });
         self.call("Input.dispatchKeyEvent", event).await;
     }
 
     /// Sets the width of the window.
-    pub async fn resize(&mut self, width: u32) {
+    pub(crate) async fn resize(&mut self, width: u32) {
         let size =
             json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
         self.call("Emulation.setDeviceMetricsOverride", size).await;
     }
 
     /// Asserts that no script of the page has failed.
-    pub fn check(&self) {
+    pub(crate) fn check(&self) {
         assert!(self.errors.is_empty(), "{:?}", self.errors);
     }
 

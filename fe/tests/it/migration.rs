@@ -8,7 +8,7 @@ use codis_bed::product::{Bed, Redis, until};
 const KEYS: u64 = 20_000;
 
 /// Writes so many keys that a copy at 100 keys per second takes minutes.
-pub async fn populate(server: &Redis) {
+pub(crate) async fn populate(server: &Redis) {
     let script = format!("for i = 1, {KEYS} do redis.call('SET', 'key:' .. i, i) end");
     server.call(&["EVAL", &script, "0"]).await.unwrap();
 }

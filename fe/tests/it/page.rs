@@ -12,7 +12,7 @@ use codis_bed::product::{
 use codis_bed::product::{until, until_leads};
 
 /// Opens the page at `hash`. It lists the product of `dashboard`, and one without a dashboard.
-pub async fn open(bed: &Bed, dashboard: &Dashboard, hash: &str) -> (Fe, Browser) {
+pub(crate) async fn open(bed: &Bed, dashboard: &Dashboard, hash: &str) -> (Fe, Browser) {
     let list = bed.path("list.json");
     write_list(
         &list,

@@ -29,7 +29,7 @@ fn hash(password: &str) -> String {
         .to_owned()
 }
 
-pub async fn start(bed: &Bed, dashboard: &Dashboard, users: &str, flags: &[&str]) -> Fe {
+pub(crate) async fn start(bed: &Bed, dashboard: &Dashboard, users: &str, flags: &[&str]) -> Fe {
     let (list, file) = (bed.path("list.json"), bed.path("users"));
     write_list(&list, &[(PRODUCT, &dashboard.addr)]);
     std::fs::write(&file, users).unwrap();

@@ -16,7 +16,7 @@ const IO_SILENT_S: i64 = 15;
 
 /// The conditions that disqualify a replica.
 #[derive(Clone, Debug)]
-pub struct Limits<'a> {
+pub(crate) struct Limits<'a> {
     /// The longest that its link may be down.
     pub link_down_max: Duration,
     /// The master's replication id, if known.
@@ -27,7 +27,7 @@ pub struct Limits<'a> {
 }
 
 /// Returns true if a replica reports a live link to `master`.
-pub fn is_linked_to(stats: &Stats, replica: &str, master: &str) -> bool {
+pub(crate) fn is_linked_to(stats: &Stats, replica: &str, master: &str) -> bool {
     let Some(polled) = answered(stats, replica) else {
         return false;
     };
@@ -41,7 +41,7 @@ pub fn is_linked_to(stats: &Stats, replica: &str, master: &str) -> bool {
 ///
 /// # Errors
 /// Returns why each replica is unsuitable.
-pub fn best(
+pub(crate) fn best(
     stats: &Stats,
     group: &Group,
     probed: &ProbeResults,
@@ -128,7 +128,7 @@ fn unfit(
 }
 
 /// Returns the number of keys in all databases of a server.
-pub fn keys(stats: &Stats, addr: &str) -> u64 {
+pub(crate) fn keys(stats: &Stats, addr: &str) -> u64 {
     let of = |text: &str| -> Option<u64> {
         let keys = text
             .split(',')

@@ -41,14 +41,14 @@ struct Ordered {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     rows: BTreeMap<String, Row>,
     /// By the action, as text.
     ordered: BTreeMap<String, Ordered>,
 }
 
 impl History {
-    pub fn handle_stats(&mut self, now: Time, stats: &Stats) {
+    pub(crate) fn handle_stats(&mut self, now: Time, stats: &Stats) {
         let mut seen = BTreeSet::new();
         for group in &stats.group.models {
             let master = group.servers.first().map(|server| server.addr.as_str());
@@ -63,13 +63,13 @@ impl History {
     }
 
     /// Resets the counts of consecutive polls after a gap in the statistics.
-    pub fn forget_samples(&mut self) {
+    pub(crate) fn forget_samples(&mut self) {
         for row in self.rows.values_mut() {
             (row.missed, row.astray, row.silent_since) = (0, 0, None);
         }
     }
 
-    pub fn handle_acted(&mut self, now: Time, act: &Act) {
+    pub(crate) fn handle_acted(&mut self, now: Time, act: &Act) {
         let ordered = self
             .ordered
             .entry(key(act))
@@ -79,14 +79,14 @@ impl History {
     }
 
     /// Records that a server refused its promotion.
-    pub fn handle_refused(&mut self, candidate: &str) {
+    pub(crate) fn handle_refused(&mut self, candidate: &str) {
         if let Some(row) = self.rows.get_mut(candidate) {
             row.refusals = row.refusals.saturating_add(1);
         }
     }
 
     /// Returns how often each server of a group has refused promotion.
-    pub fn refusals(&self, group: &Group) -> BTreeMap<&str, u32> {
+    pub(crate) fn refusals(&self, group: &Group) -> BTreeMap<&str, u32> {
         let of = |server: &GroupServer| {
             let (addr, row) = self.rows.get_key_value(&server.addr)?;
             Some((addr.as_str(), row.refusals))
@@ -95,31 +95,31 @@ impl History {
     }
 
     /// Returns the remaining backoff of an action that was requested before.
-    pub fn wait(&self, now: Time, act: &Act, interval: Duration) -> Option<Duration> {
+    pub(super) fn wait(&self, now: Time, act: &Act, interval: Duration) -> Option<Duration> {
         let ordered = self.ordered.get(&key(act))?;
         let doubled = interval * SAMPLES_MIN * (1 << ordered.times.min(6));
         let due = ordered.at + doubled.min(PAUSE_MAX);
         (due > now).then(|| due.since(now))
     }
 
-    pub fn missed(&self, addr: &str) -> u32 {
+    pub(crate) fn missed(&self, addr: &str) -> u32 {
         self.rows.get(addr).map_or(0, |row| row.missed)
     }
 
-    pub fn astray(&self, addr: &str) -> u32 {
+    pub(crate) fn astray(&self, addr: &str) -> u32 {
         self.rows.get(addr).map_or(0, |row| row.astray)
     }
 
-    pub fn silent_for(&self, now: Time, addr: &str) -> Duration {
+    pub(crate) fn silent_for(&self, now: Time, addr: &str) -> Duration {
         let since = self.rows.get(addr).and_then(|row| row.silent_since);
         since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    pub fn lineage(&self, addr: &str) -> Option<&str> {
+    pub(crate) fn lineage(&self, addr: &str) -> Option<&str> {
         self.rows.get(addr)?.lineage.as_deref()
     }
 
-    pub fn was_in(&self, group: u32, addr: &str) -> bool {
+    pub(crate) fn was_in(&self, group: u32, addr: &str) -> bool {
         self.rows
             .get(addr)
             .is_some_and(|row| row.groups.contains(&group))

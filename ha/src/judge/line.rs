@@ -6,7 +6,7 @@ use codis_core::api::{ServerStats, Stats};
 
 /// The state of a proxy or server in one poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mark {
+pub(crate) enum Mark {
     /// Healthy, and in the expected role.
     Fine,
     /// Not polled yet.
@@ -34,7 +34,7 @@ impl fmt::Display for Mark {
 /// A status line for the log.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub(crate) struct Line {
     pub mark: Mark,
     /// The text after the mark.
     pub text: String,
@@ -47,7 +47,7 @@ impl fmt::Display for Line {
 }
 
 /// Lines of all proxies, then of all servers.
-pub fn lines(stats: &Stats) -> Vec<Line> {
+pub(crate) fn lines(stats: &Stats) -> Vec<Line> {
     let mut lines: Vec<Line> = stats
         .proxy
         .models
@@ -86,7 +86,7 @@ pub fn lines(stats: &Stats) -> Vec<Line> {
 }
 
 /// Returns the mark of a server that should replicate `master`, or be a master for `None`.
-pub fn mark(polled: Option<&ServerStats>, master: Option<&str>) -> Mark {
+pub(crate) fn mark(polled: Option<&ServerStats>, master: Option<&str>) -> Mark {
     let Some(polled) = polled else {
         return Mark::Unknown;
     };
@@ -105,7 +105,7 @@ pub fn mark(polled: Option<&ServerStats>, master: Option<&str>) -> Mark {
 }
 
 /// Returns true if the last poll found the server to be a master.
-pub fn leads(stats: &Stats, addr: &str) -> bool {
+pub(crate) fn leads(stats: &Stats, addr: &str) -> bool {
     mark(stats.group.stats.get(addr), None) == Mark::Fine
 }
 

@@ -17,7 +17,7 @@ const SYSTEMD: &str = "NOTIFY_SOCKET";
 ///
 /// # Errors
 /// The process cannot be spawned.
-pub fn start() -> anyhow::Result<bool> {
+pub(crate) fn start() -> anyhow::Result<bool> {
     if env::var_os(DETACHED).is_some() {
         // This fails only if the process is already a session leader, which is fine.
         let _ = setsid();

@@ -30,10 +30,10 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use look::{Look, is_heir};
-pub use view::{Facts, Member, Queue, Record, Seen, Servers, serving};
+pub(crate) use view::{Facts, Member, Queue, Record, Seen, Servers, serving};
 
 /// The master of a held server. No process listens there.
-pub const UNREACHABLE: &str = "127.0.0.1:1";
+pub(crate) const UNREACHABLE: &str = "127.0.0.1:1";
 /// How long a server whose process has exited keeps its node, so that a very brief stop is ignored.
 const GONE_MAX: Duration = Duration::from_millis(500);
 /// How long a live master may be without a node while its watchdog reconnects.
@@ -46,7 +46,7 @@ const REJOIN: Duration = Duration::from_secs(5);
 
 /// An action for the caller to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
+pub(crate) enum Act {
     /// Add the local server to the end of the queue.
     Register,
     /// Remove it from the queue.
@@ -74,7 +74,7 @@ pub enum Act {
 
 /// The result of one check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
+pub(crate) struct Judgement {
     /// The next thing to do.
     pub act: Option<Act>,
     /// Why there is no master, or why the local server is left alone, with advice.
@@ -83,7 +83,7 @@ pub struct Judgement {
 
 /// The decision state of one watchdog.
 #[derive(Clone, Debug)]
-pub struct Duty {
+pub(crate) struct Duty {
     me: String,
     down_after: Duration,
     /// Until this time other watchdogs may still be connecting. `None` before the first read.
@@ -108,7 +108,7 @@ pub struct Duty {
 impl Duty {
     /// Creates the state for the server at `me`, which is dead after `down_after` without an
     /// answer.
-    pub fn new(now: Time, me: &str, down_after: Duration) -> Self {
+    pub(super) fn new(now: Time, me: &str, down_after: Duration) -> Self {
         Self {
             me: me.to_owned(),
             down_after,
@@ -125,14 +125,14 @@ impl Duty {
     }
 
     /// Returns the servers to poll in addition to the registered ones.
-    pub fn concerns(&self) -> BTreeSet<String> {
+    pub(crate) fn concerns(&self) -> BTreeSet<String> {
         let members = self.record.iter().flat_map(|record| &record.members);
         members.chain([&self.me]).cloned().collect()
     }
 
     /// Returns an action that cannot wait for ZooKeeper: a restarted master overwrites its replicas
     /// within a second.
-    pub fn guard(&mut self, now: Time, servers: &Servers) -> Option<Act> {
+    pub(crate) fn guard(&mut self, now: Time, servers: &Servers) -> Option<Act> {
         self.notice(now, servers);
         let record = self.record.as_ref()?;
         let local = serving(servers, &self.me)?;
@@ -181,7 +181,12 @@ impl Duty {
     }
 
     /// Decides on the latest state; `queue` is `None` while ZooKeeper does not answer.
-    pub fn decide(&mut self, now: Time, servers: &Servers, queue: Option<&Queue>) -> Judgement {
+    pub(crate) fn decide(
+        &mut self,
+        now: Time,
+        servers: &Servers,
+        queue: Option<&Queue>,
+    ) -> Judgement {
         self.notice(now, servers);
         if queue.is_some() && !self.has_queue {
             self.settled = Some(now + self.settled.map_or(SETTLE, |_| REJOIN));

@@ -27,7 +27,7 @@ const KEYS: [&str; 5] = [SERVERS, LOG_LEVEL, LOG_FILE, DOWN_AFTER, SESSION];
 
 /// The contents of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// `host:port,host:port`, optionally followed by a root node.
     pub zookeeper: String,
     /// The level, by its name in Codis.
@@ -45,7 +45,7 @@ pub struct Settings {
 /// Why a file cannot be used.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// It cannot be read.
     #[error("{}: {reason}", .file.display())]
     Read { file: PathBuf, reason: TextError },
@@ -63,7 +63,7 @@ impl Settings {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn load(file: &Path) -> Result<Self, Error> {
+    pub(crate) fn load(file: &Path) -> Result<Self, Error> {
         let text = read_text(file).map_err(|reason| Error::Read {
             file: file.to_owned(),
             reason,

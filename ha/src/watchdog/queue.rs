@@ -26,7 +26,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The location of a set, and how to connect to it.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub(crate) struct Place {
     /// `host:port,host:port`, optionally followed by a root node.
     pub zookeeper: String,
     /// `user:password`, or empty.
@@ -39,7 +39,7 @@ pub struct Place {
 
 /// One snapshot of the nodes.
 #[derive(Clone, Debug)]
-pub struct Reading {
+pub(crate) struct Reading {
     /// What was read.
     pub queue: Queue,
     /// When the read began.
@@ -54,7 +54,7 @@ pub struct Reading {
 /// Why a write failed.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// ZooKeeper refused it, or the connection broke.
     #[error("{path}: {fault}")]
     Fault { path: String, fault: Fault },
@@ -65,7 +65,7 @@ pub enum Error {
 
 /// Reads the nodes continuously. Clones share the last snapshot.
 #[derive(Clone, Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     place: Place,
     addr: String,
     last: Arc<Mutex<Option<Reading>>>,
@@ -119,7 +119,7 @@ impl Place {
 
 impl Reader {
     /// A reader for the watchdog of the server at `addr`.
-    pub fn new(place: Place, addr: &str) -> Self {
+    pub(super) fn new(place: Place, addr: &str) -> Self {
         Self {
             place,
             addr: addr.to_owned(),
@@ -130,18 +130,18 @@ impl Reader {
     }
 
     /// Returns the last snapshot; `None` while ZooKeeper does not answer.
-    pub fn last(&self) -> Option<Reading> {
+    pub(crate) fn last(&self) -> Option<Reading> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.clone()
     }
 
     /// Waits for the next snapshot.
-    pub async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         self.news.notified().await;
     }
 
     /// Triggers an immediate read.
-    pub fn hurry(&self) {
+    pub(crate) fn hurry(&self) {
         self.wanted.notify_one();
     }
 
@@ -151,7 +151,7 @@ impl Reader {
     }
 
     /// Reads until the task is aborted.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         let mut trouble = String::new();
         loop {
             let Err(fault) = self.session(&mut trouble).await;
@@ -235,7 +235,7 @@ impl Reader {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn register(&self, reading: &Reading) -> Result<(), Error> {
+    pub(crate) async fn register(&self, reading: &Reading) -> Result<(), Error> {
         let path = format!("{}/{}-", self.place.path, self.addr);
         let mode = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
         let made = async { reading.client.create(&path, b"", &mode).await };
@@ -246,7 +246,7 @@ impl Reader {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn withdraw(&self, reading: &Reading) -> Result<(), Error> {
+    pub(crate) async fn withdraw(&self, reading: &Reading) -> Result<(), Error> {
         for name in &reading.own {
             let path = format!("{}/{name}", self.place.path);
             let deleted = async { reading.client.delete(&path, None).await };
@@ -266,7 +266,7 @@ impl Reader {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn write(&self, reading: &Reading, record: &Record) -> Result<(), Error> {
+    pub(super) async fn write(&self, reading: &Reading, record: &Record) -> Result<(), Error> {
         let (client, path, value) = (&reading.client, self.place.record(), json::encode(record));
         let written = async {
             match reading.version {

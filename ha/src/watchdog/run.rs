@@ -26,7 +26,7 @@ const LEAVE_MAX: Duration = Duration::from_secs(2);
 /// The options of a watchdog.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug)]
-pub struct Options {
+pub(crate) struct Options {
     /// The server that it watches.
     pub server: String,
     /// The set of the server.
@@ -60,7 +60,7 @@ struct Watchdog {
 ///
 /// # Errors
 /// The `--listen` address cannot be bound.
-pub async fn run(options: Options) -> anyhow::Result<()> {
+pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let shutdown = Shutdown::on_signals().context("install signal handlers")?;
     let metrics = Metrics::new("ha");
     let (acts, acts_failed) = (Counter::default(), Counter::default());

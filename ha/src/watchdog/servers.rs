@@ -31,7 +31,7 @@ const HANDOVER_MAX: Duration = Duration::from_secs(2);
 
 /// The last observed state of the servers of a set.
 #[derive(Debug)]
-pub struct Servers {
+pub(crate) struct Servers {
     login: Login,
     shared: Arc<Shared>,
     tasks: BTreeMap<String, JoinHandle<()>>,
@@ -45,7 +45,7 @@ struct Shared {
 
 impl Servers {
     /// Creates an empty set whose servers accept `login`.
-    pub fn new(login: Login) -> Self {
+    pub(super) fn new(login: Login) -> Self {
         Self {
             login,
             shared: Arc::default(),
@@ -54,7 +54,7 @@ impl Servers {
     }
 
     /// Replaces the set of polled servers.
-    pub fn watch(&mut self, addrs: &BTreeSet<String>) {
+    pub(crate) fn watch(&mut self, addrs: &BTreeSet<String>) {
         self.tasks.retain(|addr, task| {
             let is_kept = addrs.contains(addr);
             if !is_kept {
@@ -73,12 +73,12 @@ impl Servers {
     }
 
     /// Returns the last state of each server, except those that have not answered yet.
-    pub fn seen(&self) -> View {
+    pub(crate) fn seen(&self) -> View {
         self.shared.seen().clone()
     }
 
     /// Waits until the state of a server changes.
-    pub async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         self.shared.news.notified().await;
     }
 
@@ -86,7 +86,7 @@ impl Servers {
     ///
     /// # Errors
     /// It refused, or did not answer.
-    pub async fn follow(&self, addr: &str, master: Option<&str>) -> Result<(), peer::Error> {
+    pub(crate) async fn follow(&self, addr: &str, master: Option<&str>) -> Result<(), peer::Error> {
         let mut server = self.point(addr, master).await?;
         let kept: Result<String, _> = server.call(redis::cmd("CONFIG").arg("REWRITE")).await;
         if let Err(error) = kept {
@@ -102,7 +102,11 @@ impl Servers {
     ///
     /// # Errors
     /// It refused, or did not answer.
-    pub async fn point(&self, addr: &str, master: Option<&str>) -> Result<Peer, peer::Error> {
+    pub(crate) async fn point(
+        &self,
+        addr: &str,
+        master: Option<&str>,
+    ) -> Result<Peer, peer::Error> {
         let mut server = Peer::connect_as(addr, &self.login, ANSWER_MAX).await?;
         self.give_password(&mut server).await?;
         let mut order = redis::cmd("SLAVEOF");
@@ -120,7 +124,7 @@ impl Servers {
     ///
     /// # Errors
     /// The master refused, or the replica did not become master in time.
-    pub async fn hand_over(&self, from: &str, to: &str) -> Result<(), peer::Error> {
+    pub(crate) async fn hand_over(&self, from: &str, to: &str) -> Result<(), peer::Error> {
         let refused = |error: codis_core::addr::ParseError| peer::Error::Refused(error.to_string());
         let successor: Addr = to.parse().map_err(refused)?;
         let mut master = Peer::connect_as(from, &self.login, ANSWER_MAX).await?;

@@ -5,19 +5,19 @@ use std::process::Command;
 
 use codis_bed::process::{Process, free_port, neighbour};
 use codis_bed::product::Product;
-pub use codis_bed::product::Redis;
+pub(crate) use codis_bed::product::Redis;
 use codis_bed::wait::eventually;
-pub use codis_bed::wait::until;
+pub(crate) use codis_bed::wait::until;
 use codis_core::api::Stats;
 
 /// Everything that a test starts.
-pub struct Watched {
+pub(crate) struct Watched {
     pub product: Product,
 }
 
 impl Watched {
     /// An empty product with a dashboard.
-    pub async fn new() -> Self {
+    pub(crate) async fn new() -> Self {
         let product = Product::groups(&[])
             .without_sentinels()
             .slots(&[])
@@ -27,30 +27,30 @@ impl Watched {
     }
 
     /// Kills the dashboard and starts it again.
-    pub async fn restart_dashboard(&mut self) {
+    pub(crate) async fn restart_dashboard(&mut self) {
         self.product.board.process.restart().unwrap();
         self.product.board.online().await;
     }
 
-    pub fn addr(&self) -> String {
+    pub(crate) fn addr(&self) -> String {
         self.product.board.addr.clone()
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.product.bed.path(name)
     }
 
     /// A change that must succeed; `X` stands for the secret.
-    pub async fn put(&self, path: &str) {
+    pub(crate) async fn put(&self, path: &str) {
         self.product.board.put(path).await;
     }
 
-    pub async fn stats(&self) -> Stats {
+    pub(crate) async fn stats(&self) -> Stats {
         self.product.board.stats().await
     }
 
     /// The entry of this call in the audit log, once the call has ended.
-    pub async fn audited(&self, what: &str) -> serde_json::Value {
+    pub(crate) async fn audited(&self, what: &str) -> serde_json::Value {
         eventually("the call is in the audit log", || async {
             let calls = self.product.board.audit("call").await;
             calls.into_iter().find(|entry| entry["what"] == what)
@@ -59,12 +59,12 @@ impl Watched {
     }
 
     /// The servers of group 1 in order.
-    pub async fn order(&self) -> Vec<String> {
+    pub(crate) async fn order(&self) -> Vec<String> {
         self.product.board.order(1).await
     }
 
     /// Group 1 of a master with one replica that is in sync; both are known to the dashboard.
-    pub async fn pair(&self) -> [Redis; 2] {
+    pub(crate) async fn pair(&self) -> [Redis; 2] {
         let pair = [self.redis().await, self.redis().await];
         self.product.board.fill_group(1, &pair).await;
         let [master, replica] = pair;
@@ -80,16 +80,16 @@ impl Watched {
     }
 
     /// A real Redis server that keeps nothing on disk.
-    pub async fn redis(&self) -> Redis {
+    pub(crate) async fn redis(&self) -> Redis {
         self.redis_at(free_port()).await
     }
 
-    pub async fn redis_at(&self, port: u16) -> Redis {
+    pub(crate) async fn redis_at(&self, port: u16) -> Redis {
         self.redis_with(port, "").await
     }
 
     /// The same with these lines in its file.
-    pub async fn redis_with(&self, port: u16, lines: &str) -> Redis {
+    pub(crate) async fn redis_with(&self, port: u16, lines: &str) -> Redis {
         Redis::up(
             &self
                 .product
@@ -102,7 +102,7 @@ impl Watched {
     }
 
     /// A sentinel of ours.
-    pub async fn sentinel(&self) -> Redis {
+    pub(crate) async fn sentinel(&self) -> Redis {
         self.product
             .bed
             .sentinel(&neighbour("codis-sentinel"))
@@ -110,7 +110,7 @@ impl Watched {
     }
 
     /// A real proxy that is online.
-    pub async fn proxy(&self) -> Process {
+    pub(crate) async fn proxy(&self) -> Process {
         self.product
             .bed
             .online_proxy(&self.product.board)
@@ -119,7 +119,7 @@ impl Watched {
     }
 
     /// A codis-ha that polls each second.
-    pub fn ha(&self, flags: &[&str]) -> Process {
+    pub(crate) fn ha(&self, flags: &[&str]) -> Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_codis-ha"));
         command.arg(format!("--dashboard={}", self.addr()));
         command.arg("--interval=1").args(flags);
@@ -128,7 +128,7 @@ impl Watched {
 }
 
 /// Waits until codis-ha has written `text`.
-pub async fn says(ha: &Process, text: &str) {
+pub(crate) async fn says(ha: &Process, text: &str) {
     until(&format!("codis-ha says `{text}`"), async || {
         ha.log().contains(text)
     })
@@ -136,7 +136,7 @@ pub async fn says(ha: &Process, text: &str) {
 }
 
 /// Waits until codis-ha has logged `line` so many more times.
-pub async fn sees(ha: &Process, line: &str, times: usize) {
+pub(crate) async fn sees(ha: &Process, line: &str, times: usize) {
     let seen = || ha.log().matches(line).count();
     let before = seen();
     until(&format!("codis-ha sees `{line}`"), async || {

@@ -34,6 +34,7 @@ pub use password::Digest;
 pub use reply::genpass;
 pub use rule_error::RuleError;
 pub use selector::Selector;
-pub use table::{CATEGORIES, Catalog, KeyAccess, Needs, Table};
+use table::KeyAccess;
+pub use table::{CATEGORIES, Catalog, Needs, Table};
 pub use user::{User, checked_name};
 pub use users::{DEFAULT, PubsubDefault, SetError, USERS_MAX, Users};

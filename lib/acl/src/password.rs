@@ -18,7 +18,7 @@ impl Digest {
     }
 
     /// Parses 64 lower-case hexadecimal digits.
-    pub fn from_hex(text: &[u8]) -> Option<Self> {
+    pub(crate) fn from_hex(text: &[u8]) -> Option<Self> {
         let digit = |byte: u8| match byte {
             b'0'..=b'9' => Some(byte - b'0'),
             b'a'..=b'f' => Some(byte - b'a' + 10),

@@ -60,13 +60,13 @@ pub struct KeyAccess {
 
 impl KeyAccess {
     /// Only metadata is used, as by `EXISTS`. Any matching pattern allows that.
-    pub const METADATA: Self = Self::new(false, false);
+    pub(crate) const METADATA: Self = Self::new(false, false);
     /// `%R~`.
-    pub const READ: Self = Self::new(true, false);
+    pub(crate) const READ: Self = Self::new(true, false);
     /// `%W~`.
-    pub const WRITE: Self = Self::new(false, true);
+    pub(crate) const WRITE: Self = Self::new(false, true);
     /// `~`.
-    pub const BOTH: Self = Self::new(true, true);
+    pub(crate) const BOTH: Self = Self::new(true, true);
 
     pub(crate) const fn new(read: bool, write: bool) -> Self {
         Self { read, write }

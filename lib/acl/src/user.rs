@@ -52,7 +52,7 @@ impl<T: Table> User<T> {
     }
 
     /// Creates a user that may do everything and needs no password.
-    pub fn unrestricted(name: &str) -> Self {
+    pub(crate) fn unrestricted(name: &str) -> Self {
         Self {
             enabled: true,
             nopass: true,
@@ -77,7 +77,7 @@ impl<T: Table> User<T> {
     }
 
     /// Returns true if a connection can be this user without `AUTH`.
-    pub const fn lets_in_without_password(&self) -> bool {
+    pub(crate) const fn lets_in_without_password(&self) -> bool {
         self.nopass && self.enabled
     }
 
@@ -225,7 +225,7 @@ impl<T: Table> User<T> {
     }
 
     /// Returns the permissions outside parentheses.
-    pub const fn root(&self) -> &Selector {
+    pub(crate) const fn root(&self) -> &Selector {
         &self.root
     }
 

@@ -104,11 +104,11 @@ pub(crate) struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    pub fn start(&self) -> (u64, Sequence) {
+    pub(crate) fn start(&self) -> (u64, Sequence) {
         (self.backup.manifest.generation, self.span.first)
     }
 
-    pub fn end(&self) -> (u64, Sequence) {
+    pub(crate) fn end(&self) -> (u64, Sequence) {
         (self.backup.manifest.generation, self.span.last)
     }
 }

@@ -24,7 +24,7 @@ pub const SEGMENTS: &str = "segments/";
 /// The file that `backup release` creates.
 pub const RELEASED: &str = "released";
 /// The newest format.
-pub const FORMAT: u32 = 2;
+pub(crate) const FORMAT: u32 = 2;
 const ID_FORMAT: &str = "%Y-%m-%dT%H%M%SZ";
 /// A restore to a time uses a cut at most this much earlier, or else at most this much later.
 pub(crate) const EARLIER_MS_MAX: i64 = 1000;
@@ -329,7 +329,7 @@ impl Index {
     }
 
     /// Returns the keys and the bytes of the snapshots that it adds. Unknown keys count as none.
-    pub fn snapshot_size(&self) -> DataSize {
+    pub(crate) fn snapshot_size(&self) -> DataSize {
         let all = || {
             self.files
                 .iter()
@@ -358,7 +358,7 @@ impl Span {
     }
 
     /// Returns true if it has a cut for this time.
-    pub fn covers(&self, time_ms: i64) -> bool {
+    pub(crate) fn covers(&self, time_ms: i64) -> bool {
         (self.from_ms - LATER_MS_MAX..=self.to_ms + EARLIER_MS_MAX).contains(&time_ms)
     }
 

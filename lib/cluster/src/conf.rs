@@ -4,21 +4,22 @@
 //! the order of the file are preserved.
 
 /// The files in `conf/`.
-pub mod files {
+pub(crate) mod files {
     /// A data server.
-    pub const REDIS: &str = include_str!("../../../conf/redis.conf");
+    pub(crate) const REDIS: &str = include_str!("../../../conf/redis.conf");
     /// A data server that `codis-server-start` starts.
-    pub const SERVER: &str = include_str!("../../../conf/server.conf");
+    pub(crate) const SERVER: &str = include_str!("../../../conf/server.conf");
     /// A sentinel.
-    pub const SENTINEL: &str = include_str!("../../../conf/sentinel.conf");
+    pub(crate) const SENTINEL: &str = include_str!("../../../conf/sentinel.conf");
     /// A proxy.
-    pub const PROXY: &str = include_str!("../../../conf/proxy.toml");
+    pub(crate) const PROXY: &str = include_str!("../../../conf/proxy.toml");
     /// The dashboard.
-    pub const DASHBOARD: &str = include_str!("../../../conf/dashboard.toml");
+    pub(crate) const DASHBOARD: &str = include_str!("../../../conf/dashboard.toml");
     /// Run by sentinels on events.
-    pub const NOTIFY: &str = include_str!("../../../conf/scripts/notify.sh");
+    pub(crate) const NOTIFY: &str = include_str!("../../../conf/scripts/notify.sh");
     /// Run by sentinels on a change of a master.
-    pub const CLIENT_RECONFIG: &str = include_str!("../../../conf/scripts/client-reconfig.sh");
+    pub(crate) const CLIENT_RECONFIG: &str =
+        include_str!("../../../conf/scripts/client-reconfig.sh");
 }
 
 /// How a file joins key and value.
@@ -30,7 +31,7 @@ enum Form {
 
 /// A config file under construction.
 #[derive(Clone, Debug)]
-pub struct Rendering {
+pub(crate) struct Rendering {
     form: Form,
     base: String,
     /// Keys and their lines.
@@ -41,12 +42,12 @@ pub struct Rendering {
 
 impl Rendering {
     /// Starts from a file of the form `key value`.
-    pub fn words(text: &str) -> Self {
+    pub(crate) fn words(text: &str) -> Self {
         Self::new(Form::Words, text)
     }
 
     /// Starts from a flat TOML file.
-    pub fn toml(text: &str) -> Self {
+    pub(crate) fn toml(text: &str) -> Self {
         Self::new(Form::Toml, text)
     }
 
@@ -61,14 +62,14 @@ impl Rendering {
 
     /// Applies the same settings to another file.
     #[must_use]
-    pub fn with_base(mut self, text: &str) -> Self {
+    pub(crate) fn with_base(mut self, text: &str) -> Self {
         text.clone_into(&mut self.base);
         self
     }
 
     /// Sets `key`, which may be of several words, to `value`; in TOML the value is text.
     #[must_use]
-    pub fn set(self, key: &str, value: impl ToString) -> Self {
+    pub(crate) fn set(self, key: &str, value: impl ToString) -> Self {
         let value = value.to_string();
         match self.form {
             Form::Words => self.put(key, format!("{key} {value}")),
@@ -78,7 +79,7 @@ impl Rendering {
 
     /// Sets `key` to a number.
     #[must_use]
-    pub fn set_number(self, key: &str, value: usize) -> Self {
+    pub(crate) fn set_number(self, key: &str, value: usize) -> Self {
         match self.form {
             Form::Words => self.put(key, format!("{key} {value}")),
             Form::Toml => self.put(key, format!("{key} = {value}")),
@@ -87,26 +88,26 @@ impl Rendering {
 
     /// Sets `key` of a TOML file to true or false.
     #[must_use]
-    pub fn set_flag(self, key: &str, value: bool) -> Self {
+    pub(crate) fn set_flag(self, key: &str, value: bool) -> Self {
         self.put(key, format!("{key} = {value}"))
     }
 
     /// Removes an earlier setting of `key`; a line of the base file stays.
     #[must_use]
-    pub fn unset(mut self, key: &str) -> Self {
+    pub(crate) fn unset(mut self, key: &str) -> Self {
         self.settings.retain(|(known, _)| known != key);
         self
     }
 
     /// Replaces the line of `key` with a comment.
     #[must_use]
-    pub fn omit(self, key: &str) -> Self {
+    pub(crate) fn omit(self, key: &str) -> Self {
         self.put(key, format!("# {key} has its default."))
     }
 
     /// Appends lines as they are, even if they repeat a key.
     #[must_use]
-    pub fn append(mut self, lines: &str) -> Self {
+    pub(crate) fn append(mut self, lines: &str) -> Self {
         self.appended.extend(lines.lines().map(str::to_owned));
         self
     }
@@ -117,7 +118,7 @@ impl Rendering {
     }
 
     /// Returns the whole file.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut lines: Vec<&str> = self.base.lines().collect();
         for (key, line) in &self.settings {
             match lines.iter().position(|line| self.has_key(line, key)) {

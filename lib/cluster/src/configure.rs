@@ -19,7 +19,7 @@ use crate::layout::{Group, Layout, Role};
 
 /// How long the parts may take to agree after everything was said. A replica that the sentinels
 /// have to point at its master takes the longest.
-pub const AGREE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const AGREE_MAX: Duration = Duration::from_secs(60);
 /// How long a change may be refused: a machine that has just started all of this is busy, and a
 /// proxy or a server may be too late to be counted on.
 const CHANGE_MAX: Duration = Duration::from_secs(45);
@@ -32,13 +32,13 @@ const PINS_MISSING: &str = "pins-missing";
 const SYNC_MAX: Duration = Duration::from_secs(30);
 
 /// Records that [`run`] must pin the databases of this new state directory.
-pub fn note_missing_pins(state: &Path) -> anyhow::Result<()> {
+pub(crate) fn note_missing_pins(state: &Path) -> anyhow::Result<()> {
     let file = state.join(PINS_MISSING);
     fs::write(&file, "").with_context(|| format!("write {}", file.display()))
 }
 
 /// Brings the dashboard's records to the layout, and starts the proxies.
-pub async fn run(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()> {
     let stats = read(cluster.control()).await;
     let stats = stats.context("read the dashboard")?;
     if stats.proxy.models.is_empty() {
@@ -92,7 +92,7 @@ async fn fill(cluster: &Cluster, stats: &Stats, progress: &Progress) -> anyhow::
 
 /// As [`run`], for sentinels with new state directories. Such a sentinel does not vote for one
 /// election timeout, 10 s, which is shortened until all of them vote.
-pub async fn run_with_new_sentinels(
+pub(crate) async fn run_with_new_sentinels(
     cluster: &mut Cluster,
     progress: &Progress,
 ) -> anyhow::Result<()> {
@@ -170,7 +170,7 @@ async fn read(control: &Control) -> Result<Stats, ClientError> {
 }
 
 /// Creates a group of servers that run, in which the first one is the master.
-pub async fn add_group(control: &Control, group: &Group) -> anyhow::Result<()> {
+pub(crate) async fn add_group(control: &Control, group: &Group) -> anyhow::Result<()> {
     let stats = read(control).await.context("read the dashboard")?;
     create_group(control, &stats, group).await?;
     follow(control, &stats, group).await?;
@@ -326,7 +326,7 @@ async fn watches_as_wanted(cluster: &Cluster, sentinel: &Addr) -> bool {
 }
 
 /// With `proxy_write_ack = "sync"`, waits until every replica is in the in-sync set.
-pub async fn wait_for_sets(cluster: &Cluster) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_sets(cluster: &Cluster) -> anyhow::Result<()> {
     if cluster.planner().settings().write_ack != WriteAck::Sync {
         return Ok(());
     }

@@ -128,12 +128,12 @@ impl Control {
     }
 
     /// `sync-action --create`: the server will follow its group's master.
-    pub async fn sync_server(&self, server: &Addr) -> Answer<()> {
+    pub(crate) async fn sync_server(&self, server: &Addr) -> Answer<()> {
         self.order("group/action/create", &server.to_string()).await
     }
 
     /// `resync-group --all`.
-    pub async fn resync_groups(&self) -> Answer<()> {
+    pub(crate) async fn resync_groups(&self) -> Answer<()> {
         let path = format!("/api/topom/group/resync-all/{}", self.xauth);
         self.put(&path).await
     }
@@ -178,13 +178,13 @@ impl Control {
     }
 
     /// `sentinel-resync`.
-    pub async fn resync_sentinels(&self) -> Answer<()> {
+    pub(crate) async fn resync_sentinels(&self) -> Answer<()> {
         let path = format!("/api/topom/sentinels/resync-all/{}", self.xauth);
         self.put(&path).await
     }
 
     /// Who a proxy is.
-    pub async fn proxy_model(&self, admin: &Addr) -> Answer<model::Proxy> {
+    pub(crate) async fn proxy_model(&self, admin: &Addr) -> Answer<model::Proxy> {
         self.http.get(&admin.to_string(), "/proxy/model").await
     }
 

@@ -14,7 +14,7 @@ const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 
 /// Returns the address at which the member on `host` serves clients.
-pub fn addr(net: Net, host: Host) -> String {
+pub(crate) fn addr(net: Net, host: Host) -> String {
     format!("{}:{CLIENT_PORT}", net.ip(host))
 }
 

@@ -83,7 +83,7 @@ fn wrapped(wrapper: &str, flags: &[&str], plan: Plan) -> Plan {
 }
 
 /// The mount point of the disk of `host`.
-pub fn disk_dir(state: &Path, host: Host) -> PathBuf {
+pub(crate) fn disk_dir(state: &Path, host: Host) -> PathBuf {
     state.join(host.name()).join("disk")
 }
 
@@ -123,7 +123,7 @@ impl Hosts {
     }
 
     /// Whether `host` has no power.
-    pub fn is_off(&self, host: Host) -> bool {
+    pub(crate) fn is_off(&self, host: Host) -> bool {
         self.off.contains(&host)
     }
 

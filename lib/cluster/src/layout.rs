@@ -29,7 +29,7 @@ impl Net {
     pub const ISOLATED: Self = Self([10, 0, 10]);
 
     /// Whether its hosts are namespaces, set up as the packages and playbooks set up a host.
-    pub fn is_isolated(self) -> bool {
+    pub(crate) fn is_isolated(self) -> bool {
         self == Self::ISOLATED
     }
 
@@ -273,7 +273,7 @@ impl Layout {
     }
 
     /// Adds `per_host` servers that are in no group to each host that has a sentinel.
-    pub fn with_pool(mut self, per_host: u8) -> Self {
+    pub(crate) fn with_pool(mut self, per_host: u8) -> Self {
         for host in 4..=6 {
             let ports = (SPARE_PORT..).take(per_host.into());
             let role = Role::Redis { group: POOL };

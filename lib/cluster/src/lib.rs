@@ -7,7 +7,7 @@
 //! Starting a cluster is idempotent: the contents of the state directory are kept, and only what is
 //! missing is configured. A start that fails or is cancelled stops everything that it started.
 
-pub mod conf;
+mod conf;
 mod configure;
 pub mod control;
 mod etcd;
@@ -15,7 +15,7 @@ pub mod hosts;
 pub mod layout;
 pub mod plans;
 pub mod ports;
-pub mod preflight;
+mod preflight;
 pub mod probe;
 pub mod process;
 pub mod programs;
@@ -49,7 +49,8 @@ use crate::process::{Process, Stopped};
 use crate::programs::Programs;
 use crate::progress::Progress;
 
-pub use views::{Masters, Opinion, Views, disagreements};
+pub use views::Masters;
+use views::{Opinion, Views, disagreements};
 
 /// How long processes may take to end after SIGTERM; redis-server waits 10 s for its replicas.
 const STOP_MAX: Duration = Duration::from_secs(12);

@@ -25,7 +25,7 @@ use crate::spec::Spec;
 use crate::{etcd, hosts, standard};
 
 /// The variable that names the log file of the scripts.
-pub const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";
+pub(crate) const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";
 
 /// An `appendfsync` in the file of each server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,7 +157,7 @@ impl Planner {
     ///
     /// # Errors
     /// The state directory cannot be written.
-    pub fn write_scripts(&self) -> io::Result<()> {
+    pub(crate) fn write_scripts(&self) -> io::Result<()> {
         let dir = self.state.join("scripts");
         fs::create_dir_all(&dir)?;
         for (file, text) in [

@@ -80,7 +80,7 @@ fn reason(error: &io::Error) -> String {
 }
 
 /// The process that listens on `addr` or on every address at its port.
-pub fn holder(addr: &Addr) -> Option<Holder> {
+pub(crate) fn holder(addr: &Addr) -> Option<Holder> {
     let wanted = SocketAddrV4::new(addr.host().parse().ok()?, addr.port());
     let inode = listeners().into_iter().find_map(|(local, inode)| {
         let host = local.ip().is_unspecified() || local.ip() == wanted.ip();
@@ -142,7 +142,7 @@ fn command_line(pid: u32) -> String {
 }
 
 /// The address that a listener got, as text.
-pub fn addr_of(listener: &TcpListener) -> io::Result<Addr> {
+pub(crate) fn addr_of(listener: &TcpListener) -> io::Result<Addr> {
     let SocketAddr::V4(local) = listener.local_addr()? else {
         return Err(io::ErrorKind::Unsupported.into());
     };

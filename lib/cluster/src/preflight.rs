@@ -20,13 +20,17 @@ const TAKEN_SHOWN: usize = 4;
 /// What stands in the way, one line each.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
-pub struct Obstacles(pub Vec<String>);
+pub(crate) struct Obstacles(pub Vec<String>);
 
 /// Checks everything and takes the state directory.
 ///
 /// # Errors
 /// Anything that would keep the cluster from starting, all at once.
-pub fn check(layout: &Layout, programs: &Programs, state: &Path) -> Result<state::Lock, Obstacles> {
+pub(crate) fn check(
+    layout: &Layout,
+    programs: &Programs,
+    state: &Path,
+) -> Result<state::Lock, Obstacles> {
     let mut wrong = Vec::new();
     wrong.extend(check_redis(&programs.redis_server).err());
     let is_isolated = layout.net.is_isolated();

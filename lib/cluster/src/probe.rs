@@ -94,7 +94,11 @@ impl Probe {
     ///
     /// # Errors
     /// As [`Self::wait`].
-    pub fn wait_blocking(&self, process: &mut Process, limit: Duration) -> anyhow::Result<()> {
+    pub(crate) fn wait_blocking(
+        &self,
+        process: &mut Process,
+        limit: Duration,
+    ) -> anyhow::Result<()> {
         let deadline = Instant::now() + limit;
         while let Err(error) = self.check_blocking() {
             self.ensure_starting(process, deadline, &error)?;

@@ -274,7 +274,7 @@ pub fn signal(child: &Child, signal: Signal) {
 }
 
 /// Describes an exit status in words.
-pub fn describe(status: ExitStatus) -> String {
+pub(crate) fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
         (None, Some(signal)) => format!("signal {signal}"),

@@ -6,10 +6,10 @@ use crate::Cluster;
 use crate::layout::{Member, PRODUCT, Role};
 
 /// How long all processes together may take; a server may have data to load.
-pub const READY_MAX: Duration = Duration::from_secs(60);
+pub(crate) const READY_MAX: Duration = Duration::from_secs(60);
 
 /// Checks `member` once.
-pub async fn check(cluster: &Cluster, member: &Member) -> anyhow::Result<()> {
+pub(crate) async fn check(cluster: &Cluster, member: &Member) -> anyhow::Result<()> {
     let control = cluster.control();
     match member.role {
         Role::Redis { .. } | Role::Sentinel | Role::Proxy => {

@@ -181,7 +181,7 @@ impl Spec {
     }
 
     /// Leaves `key` to its default, even if the shipped file sets it.
-    pub fn omit(self, key: &str) -> Self {
+    pub(crate) fn omit(self, key: &str) -> Self {
         self.edit(|config| config.omit(key))
     }
 

@@ -30,7 +30,7 @@ pub fn lock(state: &Path) -> Result<Lock, String> {
 }
 
 /// Whether a running cluster holds the state directory.
-pub fn is_in_use(state: &Path) -> bool {
+pub(crate) fn is_in_use(state: &Path) -> bool {
     File::open(state.join("lock"))
         .is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)))
 }

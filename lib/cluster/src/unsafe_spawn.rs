@@ -16,7 +16,7 @@ use std::process::Command;
 use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
 
 /// Makes the process that `command` will start die with the calling thread.
-pub fn die_with_parent(command: &mut Command) {
+pub(crate) fn die_with_parent(command: &mut Command) {
     let parent = getpid();
     let hook = move || -> io::Result<()> {
         set_parent_process_death_signal(Some(Signal::KILL))?;

@@ -17,7 +17,7 @@ pub type Masters = BTreeMap<u32, (Addr, Epoch)>;
 
 /// What one part says about one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Opinion {
+pub(crate) struct Opinion {
     /// Who says so.
     pub who: String,
     /// Of which group.
@@ -30,7 +30,7 @@ pub struct Opinion {
 
 /// Everything that the parts said in one round of questions.
 #[derive(Clone, Debug, Default)]
-pub struct Views {
+pub(crate) struct Views {
     /// Who is master, according to whom.
     pub opinions: Vec<Opinion>,
     /// What is not yet as it should be, one line each.
@@ -39,7 +39,7 @@ pub struct Views {
 
 impl Views {
     /// Asks every part once.
-    pub async fn collect(cluster: &Cluster) -> Self {
+    pub(crate) async fn collect(cluster: &Cluster) -> Self {
         let mut views = Self::default();
         let layout = cluster.layout();
         for sentinel in layout.sentinels() {
@@ -60,7 +60,7 @@ impl Views {
     ///
     /// # Errors
     /// One line for each trouble and each difference.
-    pub fn agreed(&self, layout: &Layout) -> Result<Masters, Vec<String>> {
+    pub(crate) fn agreed(&self, layout: &Layout) -> Result<Masters, Vec<String>> {
         let mut lines = self.troubles.clone();
         let mut masters = Masters::new();
         for group in &layout.groups {
@@ -292,7 +292,7 @@ impl Views {
 }
 
 /// One line when the opinions on a group differ in master or epoch, saying who says what.
-pub fn disagreements(group: u32, opinions: &[&Opinion]) -> Option<String> {
+pub(crate) fn disagreements(group: u32, opinions: &[&Opinion]) -> Option<String> {
     let masters: BTreeSet<_> = opinions.iter().map(|opinion| &opinion.master).collect();
     let epochs: BTreeSet<_> = opinions
         .iter()

@@ -13,7 +13,7 @@ use codis_runtime::fault;
 
 /// Wraps the real store.
 #[derive(Debug)]
-pub struct Faulty(pub Shared);
+pub(crate) struct Faulty(pub Shared);
 
 /// Awaits a change between the fault points.
 async fn change<T>(path: &str, made: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

@@ -69,7 +69,7 @@ pub(super) const BACKEND: Backend = Backend {
 };
 
 /// How long the operation at the head of the queue waits for Codis 3.2 to unlock the store.
-pub const BUSY_WAIT_MAX: Duration = Duration::from_secs(20);
+pub(crate) const BUSY_WAIT_MAX: Duration = Duration::from_secs(20);
 /// How often a watched path is polled.
 const WATCH_PERIOD: Duration = Duration::from_millis(500);
 /// How long a destructor waits for its turn. It is short because it may block a runtime thread.

@@ -33,32 +33,32 @@ pub(super) struct Hold {
 }
 
 impl Hold {
-    pub fn new(path: &str, held: impl OwnedRecord + 'static) -> Self {
+    pub(crate) fn new(path: &str, held: impl OwnedRecord + 'static) -> Self {
         Self {
             path: path.to_owned(),
             held: Some(Box::new(held)),
         }
     }
 
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
-    pub async fn lost(&self) -> String {
+    pub(crate) async fn lost(&self) -> String {
         match &self.held {
             Some(held) => held.lost().await,
             None => std::future::pending().await,
         }
     }
 
-    pub fn valid_until(&self) -> Instant {
+    pub(crate) fn valid_until(&self) -> Instant {
         match &self.held {
             Some(held) => held.valid_until(),
             None => Instant::now(),
         }
     }
 
-    pub async fn release(mut self) -> Result<(), Error> {
+    pub(crate) async fn release(mut self) -> Result<(), Error> {
         match self.held.take() {
             Some(held) => held.release().await,
             None => Ok(()),
@@ -125,7 +125,7 @@ pub(super) struct Validity(watch::Sender<Instant>);
 
 impl Validity {
     /// Records that no other process can own the record before `until`.
-    pub fn extend(&self, until: Instant) {
+    pub(crate) fn extend(&self, until: Instant) {
         self.0.send_replace(until);
     }
 }
@@ -133,7 +133,7 @@ impl Validity {
 impl Renewer {
     /// Starts a task that returns the reason why the record was lost. Initially the record is owned
     /// until `until`.
-    pub fn spawn<F>(until: Instant, keep: impl FnOnce(Arc<Validity>) -> F) -> Self
+    pub(crate) fn spawn<F>(until: Instant, keep: impl FnOnce(Arc<Validity>) -> F) -> Self
     where
         F: Future<Output = String> + Send + 'static,
     {
@@ -150,7 +150,7 @@ impl Renewer {
     }
 
     /// Waits for the end of the task.
-    pub async fn lost(&self) -> String {
+    pub(crate) async fn lost(&self) -> String {
         let mut lost = self.lost.clone();
         match lost.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or_default(),
@@ -159,7 +159,7 @@ impl Renewer {
     }
 
     /// Returns the time until which no other process can own the record.
-    pub fn valid_until(&self) -> Instant {
+    pub(crate) fn valid_until(&self) -> Instant {
         *self.until.borrow()
     }
 }

@@ -28,9 +28,12 @@ mod tls;
 mod watch;
 mod zookeeper;
 
-pub use backend::{BACKENDS, Backend, User, backend};
-pub use credentials::{Credentials, InvalidAuth};
-pub use error::{At, Error, OpenError};
+pub use backend::{BACKENDS, backend};
+use backend::{Backend, User};
+pub use credentials::Credentials;
+use credentials::InvalidAuth;
+use error::At;
+pub use error::{Error, OpenError};
 pub use etcd::{Etcd, Peer};
 pub use filesystem::FileSystem;
 pub use flags::{AddrFlags, FlagError, Flags, Named, flag_names, usage};
@@ -38,7 +41,7 @@ pub use hold::Ephemeral;
 pub use lock::{Lock, LockError, Takeover};
 pub use memory::Memory;
 pub use watch::Watch;
-pub use zookeeper::ZooKeeper;
+use zookeeper::ZooKeeper;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -9,7 +9,7 @@ const SEGMENT_BYTES_MAX: usize = 255;
 ///
 /// # Errors
 /// The path is invalid; the error names the rule that it violates.
-pub fn check(path: &str) -> Result<(), Error> {
+pub(crate) fn check(path: &str) -> Result<(), Error> {
     let refuse = |reason| {
         let path = path.to_owned();
         Err(Error::Path { path, reason })
@@ -34,12 +34,12 @@ pub fn check(path: &str) -> Result<(), Error> {
 }
 
 /// Returns the ancestors of `path` from the top, without the root.
-pub fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').skip(1).map(|(at, _)| &path[..at])
 }
 
 /// Encodes `path` as a unique file name: `/` becomes `+`.
-pub fn flat_name(path: &str) -> String {
+pub(crate) fn flat_name(path: &str) -> String {
     let mut name = String::with_capacity(path.len());
     for c in path.trim_start_matches('/').chars() {
         match c {

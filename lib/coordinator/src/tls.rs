@@ -27,7 +27,7 @@ const ADVICE: [(&str, &str); 3] = [
 
 /// The files that an address names.
 #[derive(Debug, Default)]
-pub struct Files {
+pub(crate) struct Files {
     ca: Option<PathBuf>,
     cert: Option<PathBuf>,
     key: Option<PathBuf>,
@@ -35,7 +35,7 @@ pub struct Files {
 
 impl Files {
     /// Splits an address into its servers and its files.
-    pub fn split(address: &str) -> Result<(&str, Self), String> {
+    pub(crate) fn split(address: &str) -> Result<(&str, Self), String> {
         let mut files = Self::default();
         let Some((servers, options)) = address.split_once('?') else {
             return Ok((address, files));
@@ -59,12 +59,12 @@ impl Files {
     }
 
     /// Returns true if the address names any file.
-    pub const fn is_some(&self) -> bool {
+    pub(crate) const fn is_some(&self) -> bool {
         self.ca.is_some() || self.cert.is_some()
     }
 
     /// Reads the files, and rereads them whenever they change.
-    pub fn load(self) -> Result<Certificates, String> {
+    pub(crate) fn load(self) -> Result<Certificates, String> {
         let settings = Settings {
             ca_cert_file: self.ca,
             cert_file: self.cert,
@@ -80,11 +80,11 @@ impl Files {
 
 /// The current certificates for one coordinator.
 #[derive(Clone, Debug)]
-pub struct Certificates(Arc<Tls>);
+pub(crate) struct Certificates(Arc<Tls>);
 
 impl Certificates {
     /// Performs the handshake with `host`, offering the application `protocols`.
-    pub async fn handshake(
+    pub(crate) async fn handshake(
         &self,
         host: &str,
         tcp: TcpStream,
@@ -111,7 +111,7 @@ impl Certificates {
 
     /// Returns the text for an error of a connection. Servers do not say why they reject a
     /// certificate, so it adds which of our files has expired.
-    pub fn explain(&self, error: &io::Error) -> String {
+    pub(crate) fn explain(&self, error: &io::Error) -> String {
         match self.0.check_validity() {
             Ok(()) => reworded(error),
             Err(expired) => format!("{}; {expired}", reworded(error)),

@@ -60,7 +60,7 @@ pub(super) struct Notifier(watch::Sender<u64>);
 
 impl Notifier {
     /// Signals that something may have changed.
-    pub fn notify(&self) {
+    pub(crate) fn notify(&self) {
         self.0
             .send_modify(|changes| *changes = changes.wrapping_add(1));
     }

@@ -60,7 +60,7 @@ const READ_AT_ONCE: usize = 128;
 
 /// A store in ZooKeeper. Clones share the session.
 #[derive(Clone, Debug)]
-pub struct ZooKeeper {
+pub(crate) struct ZooKeeper {
     connection: Arc<Connection>,
     claims: Claims,
 }
@@ -87,7 +87,7 @@ impl ZooKeeper {
     ///
     /// # Errors
     /// The address is not valid, or a file that it names cannot be used.
-    pub fn open(
+    pub(crate) fn open(
         addr: &str,
         auth: Option<Credentials>,
         session: Duration,

@@ -34,9 +34,8 @@ pub use backup::{
     PROXY_IS_LOST, Restored, Sequence, Sources, TakenCut,
 };
 pub use certificate::{Certificate, Validity};
-pub use clients::{
-    ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, GroupBy, Membership,
-};
+pub(crate) use clients::GroupBy;
+pub use clients::{ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, Membership};
 pub use code::Code;
 pub use dashboard::{
     Blocked, CopyProgress, GroupSection, GroupSet, MasterFields, Overview, Progress, ProxyReport,
@@ -57,17 +56,17 @@ pub use placement::{HostStatus, ReplacementStatus, SpareState, SpareStatus, Zone
 pub use polls::{Down, Info, Poll, SENTINEL_ID, votes_needed};
 pub use problem::Problem;
 pub use protections::{MissingProtection, ProxyProtections};
+pub(crate) use proxy::{Backend, RuntimeGc};
 pub use proxy::{
-    Backend, CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
-    RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
+    CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
+    RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
 };
 pub use recovery::{Overlap, ProxyWitness, Recovery, RecoveryRequest};
 pub use sharding::{Risk, RiskReport, RiskyRequests, ShardingCheck};
 pub use sites::seconds_behind;
 pub use sites::{GroupTakeover, Takeover, ZoneRole};
-pub use status::{
-    GroupStatus, Health, ProxyStatus, SentinelStatus, ServerStatus, Status, Switchover,
-};
+pub(crate) use status::ProxyStatus;
+pub use status::{GroupStatus, Health, SentinelStatus, ServerStatus, Status, Switchover};
 pub use sync::{Resource, Shortage, SyncFailure, SyncPhase, SyncProgress};
 pub use traffic::{Point, SlowLog, SlowRequest, Traffic};
 pub use usage::{Limited, USAGE_FIELD, Usage};
@@ -77,7 +76,7 @@ use serde::{Deserialize, Serialize};
 /// HTTP status of an application error.
 pub const STATUS_ERROR: u16 = 800;
 /// The form of [`STATUS_ERROR`] in early versions of Codis 3; clients treat it alike.
-pub const STATUS_ERROR_LEGACY: u16 = 1500;
+pub(crate) const STATUS_ERROR_LEGACY: u16 = 1500;
 
 /// The body of an application error.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

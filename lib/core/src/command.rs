@@ -25,13 +25,14 @@ pub use about::describe;
 pub use families::{
     Acl, Blocking, Channels, Cluster, Databases, Function, Keyspace, Masters, PubSub, Transaction,
 };
-pub use keys::{Args, Keys, Positions, block_option, group_option};
+pub(crate) use keys::Positions;
+pub use keys::{Args, Keys, block_option, group_option};
 pub use name::sentinel_subcommand;
 pub use name::{BadName, NAME_LEN_MAX, Name};
-pub use row::Parts;
+pub(crate) use row::Parts;
 use row::Row;
 use table::TABLE;
-pub use words::ZeroByte;
+pub(crate) use words::ZeroByte;
 
 /// The number of commands in the table. [`Command::index`] is below this.
 pub const COUNT: usize = table::LEN;

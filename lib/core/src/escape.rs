@@ -33,7 +33,7 @@ pub fn unescape(text: &str) -> Vec<u8> {
 }
 
 /// Appends an argument as `MONITOR` quotes it.
-pub fn push_quoted(text: &mut String, argument: &[u8]) {
+pub(crate) fn push_quoted(text: &mut String, argument: &[u8]) {
     text.push('"');
     for byte in argument {
         match byte {

@@ -56,7 +56,7 @@ pub enum Quotes {
 
 /// Writes words as an inline request, separated by `gap`. A word that cannot be written with its
 /// requested quotes gets double quotes, which can express any byte.
-pub fn write_inline(out: &mut Vec<u8>, words: &[(Vec<u8>, Quotes)], gap: &[u8]) {
+pub(crate) fn write_inline(out: &mut Vec<u8>, words: &[(Vec<u8>, Quotes)], gap: &[u8]) {
     for (n, (word, quotes)) in words.iter().enumerate() {
         if n > 0 {
             out.extend(gap);

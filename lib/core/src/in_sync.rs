@@ -22,7 +22,7 @@ pub const HOLDER_SUFFIX: &str = "+sync";
 /// The same for a holder that also accepts [`crate::lease::Verdict::Drain`].
 pub const DRAINING_SUFFIX: &str = "+drain+sync";
 /// A proxy reports a member for which a write has waited this long, unless a sentinel excuses it.
-pub const LATE_AFTER: Duration = Duration::from_millis(500);
+pub(crate) const LATE_AFTER: Duration = Duration::from_millis(500);
 /// The size limit of a set.
 pub const MEMBERS_MAX: usize = 16;
 

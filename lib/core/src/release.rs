@@ -1,11 +1,11 @@
-//! Tells current peers from old and foreign ones (`docs/design/0064-supported-versions.md`).
+//! Distinguishes current peers from old and foreign ones (`docs/design/0064-supported-versions.md`).
 
 use std::collections::BTreeMap;
 
 use crate::api::ProxyStats;
 
 /// The field with the version in the `INFO` of a sentinel or a proxy.
-pub const VERSION_FIELD: &str = "codis_version";
+pub(crate) const VERSION_FIELD: &str = "codis_version";
 /// How an operator upgrades a cluster with a program that is too old.
 pub const UPGRADE_ADVICE: &str = "upgrade the cluster to 0.6.0 first, or stop it for the upgrade: \
                                   see \"An older cluster\" in docs/upgrade.md";

@@ -22,10 +22,8 @@ mod reply;
 mod request;
 mod value;
 
-pub use encode::{
-    encode_command, write_array, write_bulk, write_error, write_integer, write_null_array,
-    write_null_bulk, write_simple,
-};
+pub use encode::{encode_command, write_array, write_bulk, write_integer, write_simple};
+pub(crate) use encode::{write_error, write_null_array, write_null_bulk};
 pub use protocol::Protocol;
 pub use reply::ReplyScanner;
 pub use request::RequestScanner;

@@ -191,7 +191,7 @@ impl Setting {
     ///
     /// # Errors
     /// The setting has no such value.
-    pub fn normalize(self, value: &str) -> Result<String, Invalid> {
+    pub(crate) fn normalize(self, value: &str) -> Result<String, Invalid> {
         let value = value.trim().to_ascii_lowercase();
         let number = match self.kind {
             Kind::Word(words) if words.contains(&value.as_str()) => return Ok(value),

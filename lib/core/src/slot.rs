@@ -79,7 +79,7 @@ impl From<SlotId> for u16 {
 /// The bytes of a key that decide its slot: those between the first `{` and the first `}` after it,
 /// or all of them.
 #[inline]
-pub fn hash_tag(key: &[u8]) -> &[u8] {
+pub(crate) fn hash_tag(key: &[u8]) -> &[u8] {
     memchr(b'{', key)
         .map(|open| &key[open + 1..])
         .and_then(|rest| memchr(b'}', rest).map(|close| &rest[..close]))

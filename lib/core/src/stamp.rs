@@ -13,7 +13,7 @@ use crate::identity::ServerId;
 /// The HTTP header with the id of the dashboard's product, or [`NO_ID`].
 pub const PRODUCT_HEADER: &str = "x-codis-product";
 /// The text of a missing id.
-pub const NO_ID: &str = "none";
+pub(crate) const NO_ID: &str = "none";
 /// A part of every error of a dashboard whose records a witness contradicts.
 pub const CONTRADICTED: &str = "the running product contradicts the records";
 /// The error of a dashboard that cannot know yet whether its records are current.

@@ -285,7 +285,7 @@ impl TableState {
     }
 
     /// Returns the routes of the newest layout; none without a layout.
-    pub fn announced_routes(&self) -> &[Route] {
+    pub(crate) fn announced_routes(&self) -> &[Route] {
         &self.layout.routes
     }
 

@@ -18,7 +18,7 @@ pub(super) enum Blockage {
 
 impl Blockage {
     /// Returns `None` if the server answers, or may be lost.
-    pub fn of(seen: &Observed<'_>, addr: &str) -> Option<Self> {
+    pub(crate) fn of(seen: &Observed<'_>, addr: &str) -> Option<Self> {
         let down = seen.stats.server_poll(addr).down()?;
         if !down.error.starts_with("BUSY ") {
             let is_stalled = down.is_timeout() && seen.facts.listening.contains(addr);
@@ -30,7 +30,7 @@ impl Blockage {
     }
 
     /// Sets the summary and the advice of the symptom about the blocked server.
-    pub fn describe(self, symptom: Symptom, gid: u32, addr: &str) -> Symptom {
+    pub(crate) fn describe(self, symptom: Symptom, gid: u32, addr: &str) -> Symptom {
         self.advise(symptom, addr).summary(match self {
             Self::Script { .. } => {
                 format!("A script blocks server {addr} of group {gid}, which refuses all requests.")
@@ -42,7 +42,7 @@ impl Blockage {
     }
 
     /// Sets the advice that makes the server at `addr` serve again.
-    pub fn advise(self, symptom: Symptom, addr: &str) -> Symptom {
+    pub(crate) fn advise(self, symptom: Symptom, addr: &str) -> Symptom {
         let Self::Script { kill } = self else {
             return symptom
                 .advice(format!(

@@ -28,7 +28,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    pub fn check(&mut self, seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    pub(crate) fn check(&mut self, seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         let mut known = std::mem::take(&mut self.samples);
         let limit = 100.0 * self.limit.unwrap_or(OVERLOAD).as_secs_f64();
         // A bulk load keeps a master busy too. Proxies that detect overloads know if it does harm.

@@ -17,7 +17,7 @@ pub(super) struct Observed<'a> {
 }
 
 impl<'a> Observed<'a> {
-    pub fn new(stats: &'a Stats, facts: &'a Facts<'a>) -> Self {
+    pub(crate) fn new(stats: &'a Stats, facts: &'a Facts<'a>) -> Self {
         let mut slots = BTreeMap::new();
         for slot in &stats.slots {
             *slots.entry(slot.group_id).or_default() += 1;
@@ -30,26 +30,26 @@ impl<'a> Observed<'a> {
     }
 
     /// Returns the number of slots that a group owns; for group 0, the number of offline slots.
-    pub fn slots_of(&self, group: u32) -> usize {
+    pub(crate) fn slots_of(&self, group: u32) -> usize {
         self.slots.get(&group).copied().unwrap_or(0)
     }
 
     /// Returns the ids of the groups that own slots.
-    pub fn owners(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn owners(&self) -> impl Iterator<Item = u32> {
         self.slots.keys().copied().filter(|group| *group != 0)
     }
 
-    pub fn in_sync_set(&self, group: u32) -> Option<&'a GroupSet> {
+    pub(crate) fn in_sync_set(&self, group: u32) -> Option<&'a GroupSet> {
         self.stats.write_ack.sets.get(&group.to_string())
     }
 
-    pub fn blocked(&self, group: u32) -> &'a [Blocked] {
+    pub(crate) fn blocked(&self, group: u32) -> &'a [Blocked] {
         let reasons = self.stats.group.blocked.get(&group.to_string());
         reasons.map_or(&[], Vec::as_slice)
     }
 
     /// Returns true if a server answers, and has keys.
-    pub fn has_keys(&self, addr: &str) -> bool {
+    pub(crate) fn has_keys(&self, addr: &str) -> bool {
         self.stats
             .server_poll(addr)
             .up()
@@ -57,7 +57,7 @@ impl<'a> Observed<'a> {
     }
 
     /// Returns each sentinel that answers, with its monitor of the group if it has one.
-    pub fn monitors(&self, group: u32) -> Vec<(&'a str, Option<&'a MasterFields>)> {
+    pub(crate) fn monitors(&self, group: u32) -> Vec<(&'a str, Option<&'a MasterFields>)> {
         let name = monitor_name(self.facts.product, group);
         let monitor = |addr: &'a String| {
             let monitored = self.stats.sentinel_poll(addr).up()?.sentinel.get(&name);
@@ -68,7 +68,7 @@ impl<'a> Observed<'a> {
     }
 
     /// Returns the address and the state of every server, sentinel and proxy.
-    pub fn processes(&self) -> impl Iterator<Item = (&'a str, Poll<'a, ()>)> {
+    pub(crate) fn processes(&self) -> impl Iterator<Item = (&'a str, Poll<'a, ()>)> {
         let stats = self.stats;
         let servers = stats.group.models.iter().flat_map(|group| &group.servers);
         let servers = servers.map(|it| (&*it.addr, stats.server_poll(&it.addr).state()));
@@ -79,12 +79,12 @@ impl<'a> Observed<'a> {
         servers.chain(sentinels).chain(proxies)
     }
 
-    pub fn lacks_polls(&self) -> bool {
+    pub(crate) fn lacks_polls(&self) -> bool {
         self.processes().any(|it| matches!(it.1, Poll::Pending))
     }
 
     /// Returns the time of the oldest current answer of a sentinel, a proxy or a server of `group`.
-    pub fn oldest_poll(&self, group: Option<u32>) -> i64 {
+    pub(crate) fn oldest_poll(&self, group: Option<u32>) -> i64 {
         let stats = self.stats;
         let record = stats.group.models.iter().filter(|it| Some(it.id) == group);
         let servers = record.flat_map(|it| &it.servers);

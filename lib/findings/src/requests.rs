@@ -25,7 +25,7 @@ struct Sample {
 pub(super) struct Requests(BTreeMap<String, VecDeque<Sample>>);
 
 impl Requests {
-    pub fn note(&mut self, token: &str, traffic: &Traffic) {
+    pub(crate) fn note(&mut self, token: &str, traffic: &Traffic) {
         let new = Sample {
             uptime_ms: traffic.uptime_ms,
             requests: traffic.requests,
@@ -47,7 +47,7 @@ impl Requests {
         }
     }
 
-    pub fn check(&mut self, seen: &Observed<'_>) -> Option<Symptom> {
+    pub(crate) fn check(&mut self, seen: &Observed<'_>) -> Option<Symptom> {
         let polled = &seen.stats.proxy.stats;
         self.0.retain(|token, _| polled.contains_key(token));
         let (mut total, mut failed, mut worst) = (0, 0, (0, ""));

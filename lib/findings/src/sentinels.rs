@@ -31,7 +31,7 @@ pub(super) struct Quorum<'a> {
 }
 
 impl<'a> Quorum<'a> {
-    pub fn of(seen: &Observed<'a>) -> Self {
+    pub(crate) fn of(seen: &Observed<'a>) -> Self {
         let (stats, product) = (seen.stats, seen.facts.product);
         let all = &stats.sentinels.model.servers;
         let silent = || {
@@ -49,12 +49,12 @@ impl<'a> Quorum<'a> {
         }
     }
 
-    pub const fn is_lost(&self) -> bool {
+    pub(crate) const fn is_lost(&self) -> bool {
         self.all > 0 && self.answering < self.needed
     }
 
     /// Returns true if too few answer to grant leases.
-    pub const fn lacks_majority(&self) -> bool {
+    pub(crate) const fn lacks_majority(&self) -> bool {
         self.all > 0 && self.answering <= self.all / 2
     }
 }

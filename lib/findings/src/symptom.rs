@@ -21,7 +21,7 @@ pub(super) struct Symptom {
 }
 
 impl Symptom {
-    pub fn new(severity: Severity, code: Code, object: &str) -> Self {
+    pub(crate) fn new(severity: Severity, code: Code, object: &str) -> Self {
         Self {
             code,
             finding: Finding {
@@ -39,32 +39,32 @@ impl Symptom {
     }
 
     /// Creates a symptom whose object is a group.
-    pub fn of_group(severity: Severity, code: Code, group: u32) -> Self {
+    pub(crate) fn of_group(severity: Severity, code: Code, group: u32) -> Self {
         Self::new(severity, code, &group_name(group)).group(group)
     }
 
-    pub fn group(mut self, group: u32) -> Self {
+    pub(crate) fn group(mut self, group: u32) -> Self {
         self.finding.groups.push(group);
         self
     }
 
-    pub fn summary(mut self, text: impl Into<String>) -> Self {
+    pub(crate) fn summary(mut self, text: impl Into<String>) -> Self {
         self.finding.summary = text.into();
         self
     }
 
-    pub fn effect(mut self, text: impl Into<String>) -> Self {
+    pub(crate) fn effect(mut self, text: impl Into<String>) -> Self {
         self.finding.effect = text.into();
         self
     }
 
-    pub fn advice(mut self, text: impl Into<String>) -> Self {
+    pub(crate) fn advice(mut self, text: impl Into<String>) -> Self {
         self.finding.advice = text.into();
         self
     }
 
     /// Replaces the advice and its commands, also in the problems.
-    pub fn replace_advice(&mut self, text: &str) {
+    pub(crate) fn replace_advice(&mut self, text: &str) {
         text.clone_into(&mut self.finding.advice);
         self.finding.command.clear();
         self.finding.last_resort.clear();
@@ -73,38 +73,38 @@ impl Symptom {
         }
     }
 
-    pub fn detail(mut self, text: impl Into<String>) -> Self {
+    pub(crate) fn detail(mut self, text: impl Into<String>) -> Self {
         self.finding.detail = text.into();
         self
     }
 
     /// Sets a sub-command of `codis-admin`, with its arguments.
-    pub fn admin(mut self, arguments: impl AsRef<str>) -> Self {
+    pub(crate) fn admin(mut self, arguments: impl AsRef<str>) -> Self {
         self.finding.command = format!("codis-admin {}", arguments.as_ref());
         self
     }
 
     /// Sets a command of `codis-admin` that must not be pasted without thought.
-    pub fn last_resort(mut self, arguments: impl AsRef<str>) -> Self {
+    pub(crate) fn last_resort(mut self, arguments: impl AsRef<str>) -> Self {
         self.finding.last_resort = format!("codis-admin {}", arguments.as_ref());
         self
     }
 
     /// Sets a command for the server, sentinel or proxy at `addr`.
-    pub fn redis_cli(mut self, addr: &str, command: &str) -> Self {
+    pub(crate) fn redis_cli(mut self, addr: &str, command: &str) -> Self {
         if let Some(command) = redis_cli(addr, command) {
             self.finding.command = command;
         }
         self
     }
 
-    pub const fn began(mut self, at: i64) -> Self {
+    pub(crate) const fn began(mut self, at: i64) -> Self {
         self.began = Some(at);
         self
     }
 
     /// Notes that the process at `addr` does not answer, which TLS or a dead host explains.
-    pub fn down(self, addr: &str, down: Down<'_>) -> Self {
+    pub(crate) fn down(self, addr: &str, down: Down<'_>) -> Self {
         let symptom = self.began(down.since).detail(down.error);
         match down.is_tls() {
             true => symptom.caused_by(Code::TlsFails, ""),
@@ -113,18 +113,18 @@ impl Symptom {
         }
     }
 
-    pub fn caused_by(mut self, code: Code, object: &str) -> Self {
+    pub(crate) fn caused_by(mut self, code: Code, object: &str) -> Self {
         self.causes.push(code.id(object));
         self
     }
 
-    pub const fn needs_new_poll(mut self) -> Self {
+    pub(crate) const fn needs_new_poll(mut self) -> Self {
         self.needs_new_poll = true;
         self
     }
 
     /// Also reports it as a [`Problem`], with the sentences and the command that are set by now.
-    pub fn problem(self, kind: &str, reason: &str) -> Self {
+    pub(crate) fn problem(self, kind: &str, reason: &str) -> Self {
         let Finding {
             summary,
             advice,
@@ -141,13 +141,13 @@ impl Symptom {
         self.with_problem(Problem::new(kind, reason, group, text))
     }
 
-    pub fn with_problem(mut self, problem: Problem) -> Self {
+    pub(crate) fn with_problem(mut self, problem: Problem) -> Self {
         self.problems.push(problem);
         self
     }
 
     /// Makes it a symptom of a group that has no slots, and so no clients.
-    pub fn without_clients(mut self) -> Self {
+    pub(crate) fn without_clients(mut self) -> Self {
         self.finding.severity = self.finding.severity.min(Severity::Warning);
         self.problems.clear();
         self.effect("The group has no slots, so clients are not affected.")

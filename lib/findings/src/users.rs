@@ -16,7 +16,7 @@ pub(super) struct Users {
 }
 
 impl Users {
-    pub fn check(&mut self, seen: &Observed<'_>) -> Option<Symptom> {
+    pub(crate) fn check(&mut self, seen: &Observed<'_>) -> Option<Symptom> {
         let (symptom, now) = (difference(seen), seen.facts.now);
         // The clock may have been set back.
         let since = self.differ_since.map_or(now, |since| since.min(now));
@@ -25,7 +25,7 @@ impl Users {
     }
 
     /// Returns true if the symptom may only show a file that has not reached all proxies yet.
-    pub fn is_early(&self, symptom: &Symptom, now: i64) -> bool {
+    pub(crate) fn is_early(&self, symptom: &Symptom, now: i64) -> bool {
         symptom.code == Code::UsersDiffer
             && (self.differ_since).is_some_and(|since| now < since + ROLLOUT_SECONDS)
     }

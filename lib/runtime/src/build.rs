@@ -9,7 +9,7 @@ pub fn version() -> String {
 }
 
 /// Returns the commit, or an empty string.
-pub fn commit() -> &'static str {
+pub(crate) fn commit() -> &'static str {
     option_env!("CODIS_BUILD_COMMIT").unwrap_or_default()
 }
 

@@ -30,10 +30,11 @@ mod spelling;
 mod text;
 mod warnings;
 
-pub use document::{Document, Quantity};
+pub use document::Document;
+pub(crate) use document::Quantity;
 pub use problems::Problems;
 pub use text::{TEXT_MAX, Text, TextError, read_text};
 pub use warnings::Warnings;
 
 /// The exit code of a daemon with invalid settings, as in Codis 3.2.
-pub const EXIT_INVALID: u8 = 1;
+pub(crate) const EXIT_INVALID: u8 = 1;

@@ -16,7 +16,7 @@ use rustix::process::{Signal, getpid, kill_process};
 /// The environment variable with the name of the file.
 pub const VARIABLE: &str = "CODIS_FAULT_POINTS";
 /// The suffix that the file gets when its fault has been triggered.
-pub const DUE: &str = ".due";
+pub(crate) const DUE: &str = ".due";
 
 /// The time within which a SIGSTOP that the process sends itself takes effect.
 const STOP_TAKES_MAX: std::time::Duration = std::time::Duration::from_millis(50);

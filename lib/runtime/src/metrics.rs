@@ -21,7 +21,7 @@ use crate::{build, process, tls};
 pub use plain::answer;
 
 /// The content type of [`Metrics::encode`].
-pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The metrics of one daemon. Clones share them.
 #[derive(Clone, Debug)]

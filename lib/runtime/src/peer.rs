@@ -29,7 +29,8 @@ pub use connection::{Connection, ConnectionOptions};
 pub use diagnose::diagnose;
 pub use first_login::first_login;
 pub use info::{Info, master_of};
-pub use rights::{explain_denial, is_denial};
+pub use rights::explain_denial;
+pub(crate) use rights::is_denial;
 
 /// How long a connection may take to open.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -92,7 +93,7 @@ impl Error {
     /// Adds a hint to the error of the first request on a plaintext connection, if the peer closed
     /// it. A TLS port does that.
     #[must_use]
-    pub fn at_first_request(mut self) -> Self {
+    pub(crate) fn at_first_request(mut self) -> Self {
         if let Self::Broken { addr, reason } = &mut self
             && tls::redis_dialer(addr).mode() == tls::Mode::Off
             && CLOSED_OR_ALERT
@@ -426,7 +427,7 @@ impl Peer {
 }
 
 /// Parses a topology record. A malformed one is logged and dropped.
-pub fn parse_topology(record: &str) -> Option<Topology> {
+pub(crate) fn parse_topology(record: &str) -> Option<Topology> {
     let parsed = serde_json::from_str(record);
     parsed
         .inspect_err(|error| tracing::warn!(%error, "malformed topology record dropped"))

@@ -69,7 +69,7 @@ impl Memory {
 }
 
 /// The number of open file descriptors, or `None` when it cannot be read.
-pub fn open_files() -> Option<u64> {
+pub(crate) fn open_files() -> Option<u64> {
     Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64)
 }
 

@@ -12,8 +12,9 @@ use std::path::PathBuf;
 
 use crate::config::{Document, TextError, read_text};
 
+pub(crate) use hide::has_login;
 pub(crate) use hide::{PEM_AS_PATH, is_pem};
-pub use hide::{check_address, has_login, usage_error, without_login};
+pub use hide::{check_address, usage_error, without_login};
 
 /// A password with a flag, an environment variable, and a second variable that names a file.
 ///

@@ -29,7 +29,7 @@ use self::daily::DailyFile;
 use self::marked::{MARK, Marked, Marks};
 
 /// The capacity of the writer's queue; further lines are dropped.
-pub const LINES_QUEUED_MAX: usize = 16_384;
+pub(crate) const LINES_QUEUED_MAX: usize = 16_384;
 
 /// Where and how much to log.
 #[derive(Clone, Debug, Default)]

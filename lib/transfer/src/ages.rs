@@ -19,17 +19,17 @@ const SLACK: Duration = Duration::from_millis(1500);
 
 /// What a server records about the use of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Measure {
+pub(crate) enum Measure {
     IdleTime,
     Frequency,
 }
 
 /// The use of one key.
-pub type Age = (Measure, i64);
+pub(crate) type Age = (Measure, i64);
 
 impl Measure {
     /// Returns the measure of a server with this `maxmemory-policy`.
-    pub fn of(policy: &str) -> Self {
+    pub(crate) fn of(policy: &str) -> Self {
         if policy.ends_with("-lfu") {
             Self::Frequency
         } else {
@@ -38,7 +38,7 @@ impl Measure {
     }
 
     /// Returns its name in `OBJECT` and in `RESTORE`.
-    pub const fn word(self) -> &'static [u8] {
+    pub(crate) const fn word(self) -> &'static [u8] {
         match self {
             Self::IdleTime => b"IDLETIME",
             Self::Frequency => b"FREQ",
@@ -46,7 +46,7 @@ impl Measure {
     }
 
     /// Returns the ages that a master reports. Its connection is in database 0 before and after.
-    pub async fn read(
+    pub(crate) async fn read(
         self,
         master: &mut Link,
         db: u32,
@@ -76,14 +76,14 @@ impl Measure {
 
 /// Copied keys that clients may keep reading. Reads are not replicated, so their copies age.
 #[derive(Debug, Default)]
-pub struct HotKeys {
+pub(crate) struct HotKeys {
     batches: VecDeque<HotBatch>,
     bytes: usize,
 }
 
 /// Keys whose ages were read together.
 #[derive(Debug)]
-pub struct HotBatch {
+pub(crate) struct HotBatch {
     pub db: u32,
     pub keys: Vec<Bytes>,
     read_at: Time,
@@ -91,7 +91,7 @@ pub struct HotBatch {
 
 impl HotBatch {
     /// Returns true if a client has used a key since its last age was read.
-    pub fn is_used(&self, now: Time, (_, idle): Age) -> bool {
+    pub(crate) fn is_used(&self, now: Time, (_, idle): Age) -> bool {
         Duration::from_secs(idle.unsigned_abs()) + SLACK < now.since(self.read_at)
     }
 
@@ -102,7 +102,7 @@ impl HotBatch {
 
 impl HotKeys {
     /// Watches those keys that were used recently. A frequency decays too slowly to need that.
-    pub fn add(&mut self, read_at: Time, db: u32, ages: &HashMap<Bytes, Age>) {
+    pub(crate) fn add(&mut self, read_at: Time, db: u32, ages: &HashMap<Bytes, Age>) {
         let hot = ages
             .iter()
             .filter(|it| matches!(it.1, (Measure::IdleTime, ..HOT_SECONDS)));
@@ -116,7 +116,7 @@ impl HotKeys {
     }
 
     /// Takes the oldest batch, if a use of its keys could show by now.
-    pub fn take_due(&mut self, now: Time) -> Option<HotBatch> {
+    pub(crate) fn take_due(&mut self, now: Time) -> Option<HotBatch> {
         let batch = self
             .batches
             .pop_front_if(|it| now.since(it.read_at) > 2 * SLACK)?;

@@ -18,7 +18,7 @@ use crate::target::Argument::Word;
 use crate::target::{Target, Write};
 
 /// A larger key is read in pieces: a smaller one blocks the source for 1 to 2 ms at most.
-pub const LARGE: usize = 256 * 1024;
+pub(crate) const LARGE: usize = 256 * 1024;
 /// The same for a cache, where only a key in one piece keeps its age.
 const LARGE_WITH_AGE: usize = 4 * 1024 * 1024;
 /// The same for an import into a cache, whose clients could see the pieces.
@@ -45,7 +45,7 @@ pub struct Copied {
 
 /// Processes replies. The replication stream must be applied up to the offset of each reply.
 #[derive(Debug)]
-pub struct Copy<'a> {
+pub(crate) struct Copy<'a> {
     /// The current time.
     pub clock: Clock,
     /// Which keys are in sync.
@@ -68,7 +68,7 @@ impl Copy<'_> {
     ///
     /// # Errors
     /// The reply does not match the read.
-    pub fn take(&mut self, read: Read, values: Vec<Value>) -> Result<Copied, &'static str> {
+    pub(crate) fn take(&mut self, read: Read, values: Vec<Value>) -> Result<Copied, &'static str> {
         match read {
             Read::Scan { .. } => {}
             Read::Keys(keys, Aspect::Size) => self.sizes(&keys, &values),

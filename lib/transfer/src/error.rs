@@ -6,7 +6,7 @@ use crate::obstacle::Obstacle;
 use crate::progress::OVERTAKEN;
 
 /// Why a copy or a sweep ends that began with other pins than the current ones.
-pub const PINS_CHANGED: &str = "a database was pinned or unpinned; restarting";
+pub(crate) const PINS_CHANGED: &str = "a database was pinned or unpinned; restarting";
 
 /// Why a copy, a check or a comparison failed.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
@@ -138,7 +138,7 @@ impl From<Error> for peer::Error {
 
 /// The kind of an error reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// The server lacks the command, or has renamed it.
     UnknownCommand,
     /// The user may not run the command.
@@ -169,7 +169,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// Classifies the text of an error reply.
-    pub fn of(reply: &str) -> Self {
+    pub(crate) fn of(reply: &str) -> Self {
         let cause = reply.strip_prefix("EXECABORT Transaction discarded because of: ");
         let reply = cause.unwrap_or(reply);
         let has = |text| reply.contains(text);
@@ -194,7 +194,7 @@ impl Refusal {
     }
 
     /// Returns true if the command is disabled or forbidden.
-    pub const fn is_denial(self) -> bool {
+    pub(crate) const fn is_denial(self) -> bool {
         matches!(
             self,
             Self::UnknownCommand | Self::Forbidden | Self::ForbiddenKey

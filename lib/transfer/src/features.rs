@@ -7,7 +7,7 @@ type Version = (u32, u32);
 
 /// The features of a server.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Features {
+pub(crate) struct Features {
     /// Fields of a hash may have a TTL, which `HSCAN` does not show.
     pub has_field_ttls: bool,
     /// It is a node of a Redis Cluster, and refuses a command with keys of two of its slots.
@@ -19,7 +19,7 @@ pub struct Features {
 
 impl Features {
     /// Parses the text of `INFO`.
-    pub fn of(info: &str) -> Self {
+    pub(crate) fn of(info: &str) -> Self {
         let version = |name| -> Option<Version> {
             let mut parts = field(info, name)?.split('.').map(str::parse);
             Some((parts.next()?.ok()?, parts.next()?.ok()?))
@@ -37,32 +37,32 @@ impl Features {
     }
 
     /// Returns true if it has the commands of Redis 6.2, such as `SET ... PXAT` and `XTRIM MINID`.
-    pub fn has_redis_6_2(self) -> bool {
+    pub(crate) fn has_redis_6_2(self) -> bool {
         self.redis >= (6, 2)
     }
 
     /// Returns true if streams count their added and read entries.
-    pub fn has_stream_counters(self) -> bool {
+    pub(crate) fn has_stream_counters(self) -> bool {
         self.redis >= (7, 0)
     }
 
     /// Returns true if it has `CLIENT NO-TOUCH`.
-    pub fn has_no_touch(self) -> bool {
+    pub(crate) fn has_no_touch(self) -> bool {
         self.redis >= (7, 2)
     }
 
     /// Returns true if streams have settings for idempotent producers.
-    pub fn has_stream_settings(self) -> bool {
+    pub(crate) fn has_stream_settings(self) -> bool {
         self.redis >= (8, 6)
     }
 
     /// Returns true if it has `HSETEX`.
-    pub fn has_hsetex(self) -> bool {
+    pub(crate) fn has_hsetex(self) -> bool {
         self.redis >= (8, 0) || self.valkey >= Some((9, 0))
     }
 
     /// Returns true if it has all commands of `source`.
-    pub fn includes(self, source: Self) -> bool {
+    pub(crate) fn includes(self, source: Self) -> bool {
         self.redis >= source.redis && self.valkey >= source.valkey
     }
 }

@@ -136,7 +136,7 @@ impl Name {
 }
 
 /// A value in a line of `CLIENT LIST`.
-pub fn value<'a>(line: &'a str, key: &str) -> Option<&'a str> {
+pub(crate) fn value<'a>(line: &'a str, key: &str) -> Option<&'a str> {
     line.split(' ')
         .find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
 }

@@ -7,26 +7,26 @@ static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&crc::CRC_64_REDIS)
 const NO_TYPE: u8 = 255;
 
 /// Appends the version and the checksum to an encoded value.
-pub fn seal(dump: &mut Vec<u8>, version: u16) {
+pub(crate) fn seal(dump: &mut Vec<u8>, version: u16) {
     dump.extend(version.to_le_bytes());
     dump.extend(CRC.checksum(dump).to_le_bytes());
 }
 
 /// Returns the version of a dump.
-pub fn version(dump: &[u8]) -> Option<u16> {
+pub(crate) fn version(dump: &[u8]) -> Option<u16> {
     let [low, high, ..] = *dump.last_chunk::<10>()?;
     Some(u16::from_le_bytes([low, high]))
 }
 
 /// Returns a dump that no server restores. The error shows whether the server reads the version.
-pub fn probe(version: u16) -> Vec<u8> {
+pub(crate) fn probe(version: u16) -> Vec<u8> {
     let mut dump = vec![NO_TYPE];
     seal(&mut dump, version);
     dump
 }
 
 /// Returns the dump of a string in a version that all servers read. Other types have no such form.
-pub fn portable_string(dump: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn portable_string(dump: &[u8]) -> Option<Vec<u8>> {
     const STRING: u8 = 0;
     const OLDEST: u16 = 6;
     let (value @ [STRING, ..], _) = dump.split_last_chunk::<10>()? else {

@@ -10,7 +10,7 @@ use crate::obstacle::Obstacle;
 
 /// A library of functions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Library {
+pub(crate) struct Library {
     name: Vec<u8>,
     code: Vec<u8>,
 }
@@ -38,7 +38,7 @@ pub async fn copy_libraries(source: &str, target: &str, login: &Login) -> Result
 
 /// Makes a target have the `wanted` libraries. Only those in `own` may be replaced or deleted for
 /// that, and each library that is loaded is added to them.
-pub async fn update(
+pub(crate) async fn update(
     target: &mut Link,
     wanted: &[Library],
     own: &mut Vec<Library>,
@@ -123,7 +123,7 @@ fn refuse(target: &Link, library: &Library, reason: &str) -> Error {
 }
 
 /// Returns the libraries of clients; none before Redis 7.
-pub async fn libraries(link: &mut Link) -> Result<Vec<Library>, Error> {
+pub(crate) async fn libraries(link: &mut Link) -> Result<Vec<Library>, Error> {
     let list = match link.call(&["FUNCTION", "LIST", "WITHCODE"]).await {
         Ok(list) => list,
         Err(error @ Error::Refused { .. }) => {

@@ -21,7 +21,7 @@ use crate::meaning::{self, Expiry, Meaning};
 use crate::pieces::{Followed, Pieces};
 use crate::slots::Slots;
 use doubts::Doubts;
-pub use routes::Routes;
+pub(crate) use routes::Routes;
 use streams::Streams;
 use unconfirmed::Unconfirmed;
 
@@ -45,7 +45,7 @@ const SKIPPED_MAX: usize = 4000;
 
 /// The current time by both clocks: the replication stream has absolute times.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Clock {
+pub(crate) struct Clock {
     /// The monotonic one.
     pub now: Time,
     /// Milliseconds since 1970.
@@ -53,7 +53,7 @@ pub struct Clock {
 }
 
 /// A key with its database.
-pub type Key = (u32, Box<[u8]>);
+pub(crate) type Key = (u32, Box<[u8]>);
 
 #[derive(Debug)]
 enum Known {
@@ -72,7 +72,7 @@ enum Known {
 
 /// What to do with a command of the replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// Nothing.
     Drop,
     /// Send the command to the target.
@@ -95,7 +95,7 @@ pub enum Verdict {
 
 /// The state of the keys that were written.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     /// The targets of the slots.
     pub routes: Routes,
     /// The databases that must be compared again. No command is forwarded to them.
@@ -122,7 +122,7 @@ pub struct Ledger {
 
 impl Ledger {
     /// Processes the next command of the replication stream.
-    pub fn take<A: Args + ?Sized>(&mut self, clock: Clock, args: &A) -> Verdict {
+    pub(crate) fn take<A: Args + ?Sized>(&mut self, clock: Clock, args: &A) -> Verdict {
         match meaning::of(args) {
             Meaning::Nothing => {}
             Meaning::Select(db) => self.db = db,
@@ -223,7 +223,7 @@ impl Ledger {
     }
 
     /// Marks the keys of the last command as stale, because its target cannot run it.
-    pub fn reject<A: Args + ?Sized>(&mut self, args: &A) {
+    pub(crate) fn reject<A: Args + ?Sized>(&mut self, args: &A) {
         if let Meaning::Keys(keys) = meaning::of(args) {
             self.mark_all_stale(self.db, args, &keys);
         }
@@ -237,7 +237,7 @@ impl Ledger {
 
     /// Stops trusting the copies of all keys in a database. The caller must then mark as stale all
     /// keys that the source or a target has there.
-    pub fn distrust(&mut self, db: u32) {
+    pub(crate) fn distrust(&mut self, db: u32) {
         let keys = self.keys.entry(db).or_default();
         let before = keys.len();
         keys.retain(|_, known| !matches!(known, Known::InSync { .. }));
@@ -289,7 +289,7 @@ impl Ledger {
     }
 
     /// A target has executed all that was forwarded. Keys for which that was too late become stale.
-    pub fn confirm(&mut self, now: Time, target: usize) {
+    pub(crate) fn confirm(&mut self, now: Time, target: usize) {
         let unconfirmed = self.unconfirmed.remove(&target).unwrap_or_default();
         for (db, key) in unconfirmed.into_late(now) {
             self.mark_stale(db, &key);
@@ -297,7 +297,7 @@ impl Ledger {
     }
 
     /// Marks a key as stale.
-    pub fn mark_stale(&mut self, db: u32, key: &[u8]) {
+    pub(crate) fn mark_stale(&mut self, db: u32, key: &[u8]) {
         if self.routes.of(db, key).is_none() {
             return;
         }
@@ -321,7 +321,7 @@ impl Ledger {
 
     /// Marks a key as in sync; `ends_in` is its TTL. A key that was never written has no entry, and
     /// gets none.
-    pub fn copied(&mut self, clock: Clock, db: u32, key: &[u8], ends_in: Option<u64>) {
+    pub(crate) fn copied(&mut self, clock: Clock, db: u32, key: &[u8], ends_in: Option<u64>) {
         let until = ends_in.map(|millis| fades(clock, millis));
         let Some(known) = self.entry(db, key) else {
             return;
@@ -347,7 +347,7 @@ impl Ledger {
     }
 
     /// Starts to read a key in pieces.
-    pub fn divide(&mut self, db: u32, key: &[u8], pieces: Pieces) {
+    pub(crate) fn divide(&mut self, db: u32, key: &[u8], pieces: Pieces) {
         let keys = self.keys.entry(db).or_default();
         if let Some(Known::InSync { .. }) = keys.insert(key.into(), Known::InPieces(pieces.into()))
         {
@@ -356,23 +356,23 @@ impl Ledger {
     }
 
     /// Whether a collection is read again because it was changed as a whole.
-    pub fn has_interrupted(&self) -> bool {
+    pub(crate) fn has_interrupted(&self) -> bool {
         !self.interrupted.is_empty()
     }
 
     /// Whether to try to read a collection in pieces.
-    pub fn can_divide(&self, db: u32, key: &[u8]) -> bool {
+    pub(crate) fn can_divide(&self, db: u32, key: &[u8]) -> bool {
         let key = (db, key.into());
         self.interrupted.get(&key).max(self.evicted.get(&key)) < Some(&DIVIDED_MAX)
     }
 
     /// Counts a key whose pieces a target has evicted.
-    pub fn count_eviction(&mut self, key: Key) {
+    pub(crate) fn count_eviction(&mut self, key: Key) {
         *self.evicted.entry(key).or_default() += 1;
     }
 
     /// The state of a key that is read in pieces. `None` if it must be read from the start.
-    pub fn pieces(&mut self, db: u32, key: &[u8]) -> Option<&mut Pieces> {
+    pub(crate) fn pieces(&mut self, db: u32, key: &[u8]) -> Option<&mut Pieces> {
         match self.entry(db, key)? {
             Known::InPieces(pieces) => Some(pieces),
             Known::Stale | Known::InSync { .. } | Known::Interrupted => None,
@@ -380,7 +380,7 @@ impl Ledger {
     }
 
     /// Reads a key from the start.
-    pub fn restart(&mut self, db: u32, key: &[u8]) {
+    pub(crate) fn restart(&mut self, db: u32, key: &[u8]) {
         if self.routes.of(db, key).is_some() {
             let keys = self.keys.entry(db).or_default();
             match keys.insert(key.into(), Known::Stale) {
@@ -396,14 +396,18 @@ impl Ledger {
     }
 
     /// Whether a key has an entry.
-    pub fn has(&self, db: u32, key: &[u8]) -> bool {
+    pub(crate) fn has(&self, db: u32, key: &[u8]) -> bool {
         self.keys
             .get(&db)
             .is_some_and(|keys| keys.contains_key(key))
     }
 
     /// Takes stale keys, all of one database; only those of `slots`, if given.
-    pub fn stale(&mut self, max: usize, slots: Option<&Slots>) -> Option<(u32, Vec<Box<[u8]>>)> {
+    pub(crate) fn stale(
+        &mut self,
+        max: usize,
+        slots: Option<&Slots>,
+    ) -> Option<(u32, Vec<Box<[u8]>>)> {
         let mut found: Option<(u32, Vec<Box<[u8]>>)> = None;
         let (mut others, mut skipped) = (Vec::new(), 0);
         while let Some((db, key)) = self.stale.pop_front() {
@@ -432,12 +436,12 @@ impl Ledger {
     }
 
     /// Returns an upper bound on the number of stale keys.
-    pub fn stale_len(&self) -> usize {
+    pub(crate) fn stale_len(&self) -> usize {
         self.stale.len()
     }
 
     /// Drops the entries of slots without a target.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         let routes = &self.routes;
         self.streams.forget(routes);
         for (db, keys) in &mut self.keys {

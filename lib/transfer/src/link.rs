@@ -13,7 +13,7 @@ use crate::error::{Error, Refusal};
 use crate::read::command;
 
 /// How long a server may take for a reply.
-pub const ANSWER_MAX: Duration = Duration::from_secs(10);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(10);
 const OPTIONS: ConnectionOptions = ConnectionOptions {
     limits: limits(),
     input_bytes: 64 * 1024,
@@ -23,7 +23,7 @@ const OPTIONS: ConnectionOptions = ConnectionOptions {
 const BULK_BYTES_MAX: usize = 1 << 40;
 
 /// Limits for replies and replicated commands. The servers are trusted.
-pub const fn limits() -> Limits {
+pub(crate) const fn limits() -> Limits {
     Limits {
         array_len_max: 1 << 30,
         bulk_bytes_max: BULK_BYTES_MAX,
@@ -81,7 +81,7 @@ impl Link {
     }
 
     /// Returns true if the next reply has arrived, or the connection has failed.
-    pub fn has_reply(&mut self) -> bool {
+    pub(crate) fn has_reply(&mut self) -> bool {
         let mut context = Context::from_waker(Waker::noop());
         pin!(self.0.wait_for_reply()).poll(&mut context).is_ready()
     }
@@ -107,7 +107,7 @@ impl Link {
     }
 
     /// Returns the bytes of the next reply.
-    pub async fn receive_encoded(&mut self) -> Result<Bytes, Error> {
+    pub(crate) async fn receive_encoded(&mut self) -> Result<Bytes, Error> {
         let len = self.0.wait_for_reply().await;
         let len = len.map_err(|it| self.failed(it))?;
         Ok(self.0.input().split_to(len).freeze())
@@ -137,7 +137,7 @@ impl Link {
     }
 
     /// Sends a command for each key, and returns the replies. The key follows the command's name.
-    pub async fn ask_each(
+    pub(crate) async fn ask_each(
         &mut self,
         keys: &[Bytes],
         commands: &[&[&[u8]]],
@@ -191,7 +191,7 @@ impl Link {
 }
 
 /// Returns the error of a command that a server refuses.
-pub fn refused(addr: &str, user: &str, command: &str, reply: &str) -> Error {
+pub(crate) fn refused(addr: &str, user: &str, command: &str, reply: &str) -> Error {
     Error::Refused {
         addr: addr.to_owned(),
         reply: explain_denial(addr, user, command, reply),
@@ -199,14 +199,14 @@ pub fn refused(addr: &str, user: &str, command: &str, reply: &str) -> Error {
 }
 
 /// Returns the value of a field in the text of `INFO`.
-pub fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
         .map(str::trim_end)
 }
 
 /// Returns the error of a connection that failed.
-pub fn broken(addr: &str, reason: &dyn std::fmt::Display) -> Error {
+pub(crate) fn broken(addr: &str, reason: &dyn std::fmt::Display) -> Error {
     Error::Broken {
         addr: addr.to_owned(),
         reason: reason.to_string(),
@@ -214,7 +214,7 @@ pub fn broken(addr: &str, reason: &dyn std::fmt::Display) -> Error {
 }
 
 /// Returns the error of a server that does not answer.
-pub fn timed_out(addr: &str) -> Error {
+pub(crate) fn timed_out(addr: &str) -> Error {
     Error::TimedOut {
         addr: addr.to_owned(),
     }

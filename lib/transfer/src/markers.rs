@@ -10,7 +10,7 @@ use crate::link::Link;
 const CHANNEL: &str = "codis-transfer:slots";
 
 /// Publishes a change of slots. A server may forbid the channel, which is no error.
-pub async fn publish<'a>(
+pub(crate) async fn publish<'a>(
     link: &mut Link,
     change: &str,
     slots: impl IntoIterator<Item = &'a SlotId>,

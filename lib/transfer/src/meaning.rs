@@ -4,7 +4,7 @@ use codis_core::command::{Args, Handling, lookup};
 
 /// The effect of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Meaning {
+pub(crate) enum Meaning {
     /// No key is changed.
     Nothing,
     /// The next commands are for this database.
@@ -27,7 +27,7 @@ pub enum Meaning {
 }
 
 /// The effect of the command with these arguments.
-pub fn of<A: Args + ?Sized>(args: &A) -> Meaning {
+pub(crate) fn of<A: Args + ?Sized>(args: &A) -> Meaning {
     let opaque = |keys: Vec<usize>, other_db| Meaning::Opaque { keys, other_db };
     let unknown = || opaque((1..args.count()).collect(), None);
     let name = args.get(0).to_ascii_uppercase();
@@ -77,7 +77,7 @@ fn listed_keys<A: Args + ?Sized>(name: &[u8], args: &A) -> Option<Vec<usize>> {
 }
 
 /// Returns true if a command changes its first key, and only reads the others.
-pub fn stores<A: Args + ?Sized>(args: &A) -> bool {
+pub(crate) fn stores<A: Args + ?Sized>(args: &A) -> bool {
     matches!(
         &args.get(0).to_ascii_uppercase()[..],
         b"SUNIONSTORE"
@@ -93,7 +93,7 @@ pub fn stores<A: Args + ?Sized>(args: &A) -> bool {
 
 /// If a command moves an element from one list to another, returns the command that has the same
 /// effect on the first list.
-pub fn pop<A: Args + ?Sized>(args: &A) -> Option<&'static str> {
+pub(crate) fn pop<A: Args + ?Sized>(args: &A) -> Option<&'static str> {
     let pop = match &args.get(0).to_ascii_uppercase()[..] {
         b"LMOVE" if args.get(3).eq_ignore_ascii_case(b"LEFT") => "LPOP",
         b"LMOVE" | b"RPOPLPUSH" => "RPOP",
@@ -103,7 +103,7 @@ pub fn pop<A: Args + ?Sized>(args: &A) -> Option<&'static str> {
 }
 
 /// Whether a command sets all its keys to a state that does not depend on the one before.
-pub fn overwrites<A: Args + ?Sized>(args: &A) -> bool {
+pub(crate) fn overwrites<A: Args + ?Sized>(args: &A) -> bool {
     let word = |at| args.get(at).to_ascii_uppercase();
     match (&word(0)[..], args.count()) {
         (b"SET", 3) | (b"SETEX" | b"PSETEX" | b"MSET" | b"DEL" | b"UNLINK", _) => true,
@@ -114,7 +114,7 @@ pub fn overwrites<A: Args + ?Sized>(args: &A) -> bool {
 
 /// The TTL of a key after a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expiry {
+pub(crate) enum Expiry {
     /// Unchanged.
     Same,
     /// None.
@@ -126,7 +126,7 @@ pub enum Expiry {
 }
 
 /// The TTL that a command sets on its only key.
-pub fn expiry<A: Args + ?Sized>(args: &A) -> Expiry {
+pub(crate) fn expiry<A: Args + ?Sized>(args: &A) -> Expiry {
     let value = |at: usize| number::<u64>(args.get(at)).unwrap_or(0);
     match args.get(0).to_ascii_uppercase().as_slice() {
         b"EXPIRE" => Expiry::In(value(2).saturating_mul(1000)),
@@ -174,7 +174,7 @@ fn options<A: Args + ?Sized>(args: &A, value: &impl Fn(usize) -> u64) -> Expiry 
 }
 
 /// An argument as a number.
-pub fn number<T: std::str::FromStr>(digits: &[u8]) -> Option<T> {
+pub(crate) fn number<T: std::str::FromStr>(digits: &[u8]) -> Option<T> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 

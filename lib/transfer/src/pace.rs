@@ -57,12 +57,12 @@ impl Pace {
     }
 
     /// Whether the scan may continue now.
-    pub fn may_scan(&self) -> bool {
+    pub(crate) fn may_scan(&self) -> bool {
         !self.is_paused() && self.left().is_none()
     }
 
     /// Whether an operator has paused the copy.
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         (self.limits)().is_paused
     }
 
@@ -93,7 +93,7 @@ impl Pace {
 
     /// Waits until the next batch is allowed, if that is soon. Otherwise only the scan pauses, and
     /// the replication stream is followed meanwhile.
-    pub async fn rest(&mut self, copied: Copied) {
+    pub(crate) async fn rest(&mut self, copied: Copied) {
         let limits = (self.limits)();
         let span = span(copied, limits).max(limits.pause).max(self.brake);
         if span.is_zero() {

@@ -11,7 +11,7 @@ use crate::features::Features;
 
 /// How a command is forwarded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fit {
+pub(crate) enum Fit {
     /// Unchanged.
     Whole,
     /// Without these arguments, which do not change the data.
@@ -21,7 +21,7 @@ pub enum Fit {
 }
 
 /// Returns how a command of `source` is forwarded to `target`.
-pub fn fit<A: Args + ?Sized>(args: &A, source: Features, target: Features) -> Fit {
+pub(crate) fn fit<A: Args + ?Sized>(args: &A, source: Features, target: Features) -> Fit {
     let is = |name: &[u8]| args.get(0).eq_ignore_ascii_case(name);
     if is(b"XADD") || is(b"XTRIM") {
         return trimming(args, target.includes(source));

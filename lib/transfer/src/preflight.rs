@@ -18,8 +18,9 @@ use crate::link::{Link, field};
 use crate::obstacle::Obstacle;
 use crate::{replication, sweep};
 pub use migration::check_migration;
-pub use sentinels::{Watcher, sentinels, watchers};
-pub use size::needed_memory;
+pub(crate) use sentinels::sentinels;
+pub use sentinels::{Watcher, watchers};
+pub(crate) use size::needed_memory;
 
 /// The commands without which no source can be read, and no target written.
 const READS: &[&[&str]] = &[
@@ -76,7 +77,7 @@ impl Memory {
     }
 
     /// Returns true if the server evicts keys when it is full.
-    pub fn evicts(&self) -> bool {
+    pub(crate) fn evicts(&self) -> bool {
         self.policy != "noeviction"
     }
 

@@ -64,7 +64,7 @@ impl Progress {
     }
 
     /// Sets the number of keys in each database that the scan visits, in ascending order.
-    pub fn set_databases(&self, keys: BTreeMap<u32, u64>) {
+    pub(crate) fn set_databases(&self, keys: BTreeMap<u32, u64>) {
         *lock(&self.databases) = keys;
     }
 
@@ -75,7 +75,7 @@ impl Progress {
     }
 
     /// Records that the scan is not stalled. A stall that has just ended is left out of the rate.
-    pub fn note_activity(&self) {
+    pub(crate) fn note_activity(&self) {
         let last = lock(&self.advanced).replace(Instant::now());
         let idle = last.map(|at| at.elapsed());
         if let Some(stall) = idle.filter(|idle| *idle >= STALLED_AFTER) {
@@ -93,7 +93,7 @@ impl Progress {
     }
 
     /// Sets [`Self::late_target`].
-    pub fn set_late_target(&self, addr: Option<String>) {
+    pub(crate) fn set_late_target(&self, addr: Option<String>) {
         *lock(&self.late_target) = addr;
     }
 
@@ -110,7 +110,7 @@ impl Progress {
     }
 
     /// Sets [`Figures::backlog`].
-    pub fn set_backlog(&self, keys: usize) {
+    pub(crate) fn set_backlog(&self, keys: usize) {
         self.backlog.store(keys as u64, Ordering::Relaxed);
     }
 
@@ -122,7 +122,7 @@ impl Progress {
     }
 
     /// Adds data that was copied because clients wrote it. It says nothing about what is left.
-    pub fn count_written(&self, copied: Copied) {
+    pub(crate) fn count_written(&self, copied: Copied) {
         self.keys.fetch_add(copied.keys, Ordering::Relaxed);
         self.bytes.fetch_add(copied.bytes, Ordering::Relaxed);
     }

@@ -21,8 +21,8 @@ use crate::link::{Link, broken};
 use crate::replication;
 use crate::scan::Page;
 use crate::slots::Slots;
-pub use piece::{Kind, Large, Piece};
-pub use whole::Outline;
+pub(crate) use piece::{Kind, Large, Piece};
+pub(crate) use whole::Outline;
 
 /// `COUNT` of a `SCAN`.
 const SCAN_COUNT: &str = "200";
@@ -32,7 +32,7 @@ const SPARSE_COUNT: &str = "1000";
 /// Keys of one database that are read together.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug)]
-pub struct Keys {
+pub(crate) struct Keys {
     pub db: u32,
     pub keys: Vec<Bytes>,
     /// A scan found them; the others were written.
@@ -45,7 +45,7 @@ pub struct Keys {
 
 impl Keys {
     /// Returns a batch with other keys and the same database and flags.
-    pub fn with(&self, keys: Vec<Bytes>) -> Self {
+    pub(crate) fn with(&self, keys: Vec<Bytes>) -> Self {
         let ages = self.ages.clone();
         Self {
             keys,
@@ -56,7 +56,7 @@ impl Keys {
 
     /// Returns the keys that the source has, according to the reply to a read. A size proves
     /// nothing, because old servers report none for any key.
-    pub fn present(&self, aspect: Aspect, answer: &[Value]) -> Vec<&Bytes> {
+    pub(crate) fn present(&self, aspect: Aspect, answer: &[Value]) -> Vec<&Bytes> {
         let (values, step) = match (aspect, answer) {
             (Aspect::String, [Value::Array(Some(strings)), ..]) => (&strings[..], 1),
             (Aspect::Dump, _) => (answer, 2),
@@ -72,7 +72,7 @@ impl Keys {
 
 /// What is read of each of several keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Aspect {
+pub(crate) enum Aspect {
     /// The size, which comes first: a large value in one reply would block the source.
     Size,
     /// The type of a large key.
@@ -86,7 +86,7 @@ pub enum Aspect {
 /// A read at the source.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug)]
-pub enum Read {
+pub(crate) enum Read {
     /// The next page of a `SCAN`.
     Scan {
         db: u32,
@@ -105,7 +105,7 @@ pub enum Read {
 impl Read {
     /// Whether a scan can only end after it. The limits of a copy apply to these reads alone: small
     /// keys are read as fast as clients write them.
-    pub const fn is_of_scan(&self) -> bool {
+    pub(crate) const fn is_of_scan(&self) -> bool {
         match self {
             // Clients of a held slot would wait for all pieces of a large key.
             Self::Scan { .. } | Self::Piece(..) | Self::Keys(_, Aspect::Type) => true,
@@ -114,7 +114,7 @@ impl Read {
     }
 
     /// Whether the copy of these slots is incomplete without it.
-    pub fn concerns(&self, slots: &Slots) -> bool {
+    pub(crate) fn concerns(&self, slots: &Slots) -> bool {
         match self {
             // The scan for these slots has ended, so none of its reads is left.
             Self::Scan { .. } => false,
@@ -184,14 +184,14 @@ impl Read {
 }
 
 /// The words of a command that ends with a list.
-pub fn command<'a>(head: &[&'a [u8]], list: &'a [impl AsRef<[u8]>]) -> Vec<&'a [u8]> {
+pub(crate) fn command<'a>(head: &[&'a [u8]], list: &'a [impl AsRef<[u8]>]) -> Vec<&'a [u8]> {
     let list = list.iter().map(AsRef::as_ref);
     head.iter().copied().chain(list).collect()
 }
 
 /// The answer to a read.
 #[derive(Debug)]
-pub struct Answer {
+pub(crate) struct Answer {
     /// The part of the replication stream that was written during the read; `None` for sizes and
     /// types.
     pub offsets: Option<Range<u64>>,
@@ -201,7 +201,7 @@ pub struct Answer {
 
 /// A read in flight.
 #[derive(Debug)]
-pub struct PendingRead {
+pub(crate) struct PendingRead {
     /// The read.
     pub read: Read,
     has_selected: bool,
@@ -210,7 +210,7 @@ pub struct PendingRead {
 
 impl PendingRead {
     /// Queues a read; `selected` is the database of the connection.
-    pub fn push(link: &mut Link, selected: &mut u32, read: Read) -> Self {
+    pub(crate) fn push(link: &mut Link, selected: &mut u32, read: Read) -> Self {
         let (Read::Scan { db, .. }
         | Read::Keys(Keys { db, .. }, _)
         | Read::Whole(Keys { db, .. }, _)
@@ -239,7 +239,7 @@ impl PendingRead {
     }
 
     /// Reads the answer to a scan.
-    pub async fn page(
+    pub(crate) async fn page(
         &self,
         link: &mut Link,
         is_wanted: impl Fn(&[u8]) -> bool,
@@ -249,7 +249,7 @@ impl PendingRead {
     }
 
     /// Reads the answer to any other read.
-    pub async fn answer(&self, link: &mut Link) -> Result<Answer, Error> {
+    pub(crate) async fn answer(&self, link: &mut Link) -> Result<Answer, Error> {
         link.expect(self.has_selected.into()).await?;
         let start = self.offset(link).await?;
         let mut values = Vec::with_capacity(self.commands);

@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::link::Link;
 
 /// Replaces the receipt of the master that has reported on this connection. A refusal is no error.
-pub async fn store(link: &mut Link, master: &Report) -> Result<(), Error> {
+pub(crate) async fn store(link: &mut Link, master: &Report) -> Result<(), Error> {
     // The id becomes a part of the code.
     let Some(Receipt { stream, offset }) = Receipt::of(master).filter(|it| is_id(&it.stream))
     else {
@@ -32,7 +32,7 @@ pub async fn store(link: &mut Link, master: &Report) -> Result<(), Error> {
 
 /// Returns the receipt of a server, if it has one and permits the call. It runs no function, since
 /// one with that name may be a client's.
-pub async fn read(link: &mut Link) -> Result<Option<Receipt>, Error> {
+pub(crate) async fn read(link: &mut Link) -> Result<Option<Receipt>, Error> {
     let list = [
         "FUNCTION",
         "LIST",

@@ -18,7 +18,7 @@ struct Replica {
 }
 
 /// Waits until the replicas that are online have all writes of this connection.
-pub async fn replicate(link: &mut Link) -> Result<(), Error> {
+pub(crate) async fn replicate(link: &mut Link) -> Result<(), Error> {
     let listed = listed(&link.info("replication").await?);
     let replicas = listed.iter().filter(|it| it.is_online).count();
     let have = wait(link, replicas, HELD_MAX).await?;
@@ -35,7 +35,7 @@ pub async fn replicate(link: &mut Link) -> Result<(), Error> {
 /// Whether all replicas, also those in their first sync, have the replication stream up to `goal`.
 /// The first call sets that to the end of the replication stream: a distant replica never has the
 /// writes of the last moment.
-pub async fn have_reached(link: &mut Link, goal: &mut Option<u64>) -> Result<bool, Error> {
+pub(crate) async fn have_reached(link: &mut Link, goal: &mut Option<u64>) -> Result<bool, Error> {
     let info = link.info("replication").await?;
     let end =
         replication::offset(&info).ok_or_else(|| broken(link.addr(), &"no replication offset"))?;

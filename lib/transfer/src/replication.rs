@@ -22,13 +22,13 @@ use crate::link::{ANSWER_MAX, Link, broken, field, limits, refused, timed_out};
 /// always 0, so that `WAIT` never counts this connection as a replica with the data.
 const ALIVE: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$1\r\n0\r\n";
 /// The channel of the message that shows the database of the stream.
-pub const CHANNEL: &str = "codis-transfer:database-0";
+pub(crate) const CHANNEL: &str = "codis-transfer:database-0";
 /// The initial size of the input buffer.
 const INPUT_BYTES: usize = 256 * 1024;
 
 /// A command of the stream.
 #[derive(Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The encoded command.
     pub bytes: Bytes,
     args: Vec<Range<usize>>,
@@ -36,7 +36,7 @@ pub struct Entry {
 
 impl Entry {
     /// The arguments after the name of the command.
-    pub fn arguments(&self) -> impl Iterator<Item = Bytes> {
+    pub(crate) fn arguments(&self) -> impl Iterator<Item = Bytes> {
         self.args
             .iter()
             .skip(1)
@@ -92,12 +92,12 @@ impl Position {
 }
 
 /// The current offset in the text of `INFO`.
-pub fn offset(info: &str) -> Option<u64> {
+pub(crate) fn offset(info: &str) -> Option<u64> {
     field(info, "master_repl_offset")?.parse().ok()
 }
 
 /// Whether a server keeps a replication backlog, by the text of `INFO`.
-pub fn is_kept(info: &str) -> bool {
+pub(crate) fn is_kept(info: &str) -> bool {
     field(info, "repl_backlog_active") == Some("1")
 }
 
@@ -290,7 +290,7 @@ impl ReplicationStream {
 }
 
 /// Waits for more input; stays pending without a stream. Cancel-safe.
-pub async fn fill(stream: Option<&mut ReplicationStream>) -> Result<(), Error> {
+pub(crate) async fn fill(stream: Option<&mut ReplicationStream>) -> Result<(), Error> {
     match stream {
         Some(stream) => stream.fill().await,
         None => std::future::pending().await,

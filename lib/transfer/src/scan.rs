@@ -11,7 +11,7 @@ const COLLECT_COUNT: &str = "1000";
 
 /// One answer.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Page {
+pub(crate) struct Page {
     /// The cursor of the next page; `0` after the last.
     pub cursor: String,
     /// The keys that are wanted.
@@ -22,7 +22,7 @@ pub struct Page {
 
 impl Page {
     /// Scans `count` keys from a cursor.
-    pub async fn call(
+    pub(crate) async fn call(
         link: &mut Link,
         (cursor, count): (&str, &str),
         is_wanted: impl Fn(&[u8]) -> bool,
@@ -34,7 +34,7 @@ impl Page {
 
     /// Reads the next reply. Anything but a page is an error, because treating it as an empty page
     /// would end the scan too early.
-    pub async fn receive(
+    pub(crate) async fn receive(
         link: &mut Link,
         is_wanted: impl Fn(&[u8]) -> bool,
     ) -> Result<Self, Error> {
@@ -67,7 +67,7 @@ impl Page {
 }
 
 /// Returns the wanted keys of the selected database, or `None` if it has more than `max` keys.
-pub async fn collect(
+pub(crate) async fn collect(
     link: &mut Link,
     max: usize,
     is_wanted: impl Fn(&[u8]) -> bool,

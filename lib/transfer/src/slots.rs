@@ -27,7 +27,7 @@ impl Slots {
     }
 
     /// Returns the slot that a database is pinned to, whether or not the set contains it.
-    pub fn pin_of(&self, db: u32) -> Option<SlotId> {
+    pub(crate) fn pin_of(&self, db: u32) -> Option<SlotId> {
         pin_of(&self.pins, db)
     }
 
@@ -42,14 +42,14 @@ impl Slots {
     }
 
     /// Returns the members that can have keys in a database, in ascending order.
-    pub fn in_database(&self, db: u32) -> impl Iterator<Item = SlotId> {
+    pub(crate) fn in_database(&self, db: u32) -> impl Iterator<Item = SlotId> {
         let pin = self.pin_of(db);
         self.iter()
             .filter(move |slot| pin.is_none_or(|pin| pin == *slot))
     }
 
     /// Returns the highest database that is pinned to one of these slots.
-    pub fn last_pinned(&self) -> Option<u32> {
+    pub(crate) fn last_pinned(&self) -> Option<u32> {
         let own = self.pins.iter().filter(|(_, slot)| self.contains(*slot));
         own.map(|(db, _)| db.into()).max()
     }
@@ -81,12 +81,12 @@ impl Slots {
 }
 
 /// [`Pins::slot_of`] for any database of a server. Those above 65535 cannot be pinned.
-pub fn slot_of(pins: &Pins, db: u32, key: &[u8]) -> SlotId {
+pub(crate) fn slot_of(pins: &Pins, db: u32, key: &[u8]) -> SlotId {
     u16::try_from(db).map_or_else(|_| SlotId::of_key(key), |db| pins.slot_of(db, key))
 }
 
 /// [`Pins::slot`] for any database of a server.
-pub fn pin_of(pins: &Pins, db: u32) -> Option<SlotId> {
+pub(crate) fn pin_of(pins: &Pins, db: u32) -> Option<SlotId> {
     pins.slot(db.try_into().ok()?)
 }
 

@@ -3,10 +3,10 @@
 //! A child process of the server writes it, so the thread that serves clients reads no key. The
 //! price is a fork, and the memory of the pages that change while the child runs.
 
-pub mod download;
+pub(crate) mod download;
 mod input;
 mod lzf;
-pub mod rdb;
+pub(crate) mod rdb;
 
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::net::{Shutdown, TcpStream};
@@ -37,7 +37,7 @@ const PREAMBLE_BYTES_MAX: usize = 1024;
 
 /// A snapshot that is being received. Dropping it ends the child process of the server.
 #[derive(Debug)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     /// The end of the replication stream at the fork.
     pub position: Position,
     stream: TcpStream,
@@ -48,7 +48,7 @@ pub struct Snapshot {
 }
 
 /// Whether a snapshot of a server is worth a fork, and the fork allowed, by its `INFO`.
-pub fn has_right_size(info: &str, memory_max: u64) -> bool {
+pub(crate) fn has_right_size(info: &str, memory_max: u64) -> bool {
     let bytes = |name| field(info, name).and_then(|it| it.parse::<u64>().ok());
     let used = bytes("used_memory");
     used >= Some(MEMORY_MIN) && used.max(bytes("used_memory_rss")) <= Some(memory_max)
@@ -56,7 +56,7 @@ pub fn has_right_size(info: &str, memory_max: u64) -> bool {
 
 /// Whether a server has a child process, or is about to fork for a replica. That replica would get
 /// the same snapshot, at the speed of the copy.
-pub fn is_forked(info: &str) -> bool {
+pub(crate) fn is_forked(info: &str) -> bool {
     let forks = [
         "rdb_bgsave_in_progress",
         "aof_rewrite_in_progress",
@@ -70,7 +70,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// The server has other settings, refuses a command, or cannot fork.
-    pub async fn request(addr: &str, login: &Login, slots: Slots) -> Result<Self, Error> {
+    pub(crate) async fn request(addr: &str, login: &Login, slots: Slots) -> Result<Self, Error> {
         let mut link = Link::open(addr, login).await?;
         for (name, wanted) in SETTINGS {
             if setting(&mut link, name).await?.as_deref() != Some(wanted) {
@@ -112,7 +112,7 @@ impl Snapshot {
     }
 
     /// Waits for a batch. Cancel-safe.
-    pub async fn fill(&mut self) {
+    pub(crate) async fn fill(&mut self) {
         if self.next.is_none() {
             let ended = || Err(io::ErrorKind::UnexpectedEof.into());
             self.next = Some(self.batches.recv().await.unwrap_or_else(ended));
@@ -120,12 +120,12 @@ impl Snapshot {
     }
 
     /// The next batch, if it has arrived.
-    pub fn take(&mut self) -> Option<io::Result<Batch>> {
+    pub(crate) fn take(&mut self) -> Option<io::Result<Batch>> {
         self.next.take().or_else(|| self.batches.try_recv().ok())
     }
 
     /// Milliseconds since 1970 by the clock of the server, which its keys expire by.
-    pub fn date(&self) -> u64 {
+    pub(crate) fn date(&self) -> u64 {
         let since = u64::try_from(self.date.1.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.date.0.saturating_add(since)
     }

@@ -29,14 +29,14 @@ pub enum Act {
 }
 
 /// The databases of a server that have keys, and whether any of these has a TTL.
-pub async fn databases(link: &mut Link) -> Result<Vec<(u32, bool)>, Error> {
+pub(crate) async fn databases(link: &mut Link) -> Result<Vec<(u32, bool)>, Error> {
     let info = link.info("keyspace").await?;
     Ok(databases_in(&info))
 }
 
 /// Like [`databases`], from the text of `INFO`, which has a line `db0:keys=1,expires=0,avg_ttl=0`
 /// for each.
-pub fn databases_in(info: &str) -> Vec<(u32, bool)> {
+pub(crate) fn databases_in(info: &str) -> Vec<(u32, bool)> {
     let line = |line: &str| {
         let (name, figures) = line.trim_end().strip_prefix("db")?.split_once(':')?;
         let ends = figures.split(',').any(|figure| figure == "expires=0");
@@ -46,12 +46,12 @@ pub fn databases_in(info: &str) -> Vec<(u32, bool)> {
 }
 
 /// The number of keys in all databases, by the text of `INFO`.
-pub fn keys(info: &str) -> u64 {
+pub(crate) fn keys(info: &str) -> u64 {
     keys_by_database(info).values().sum()
 }
 
 /// The number of keys in each database that has any, by the text of `INFO`.
-pub fn keys_by_database(info: &str) -> BTreeMap<u32, u64> {
+pub(crate) fn keys_by_database(info: &str) -> BTreeMap<u32, u64> {
     let keys = |line: &str| {
         let (db, figures) = line.strip_prefix("db")?.split_once(":keys=")?;
         Some((db.parse().ok()?, figures.split(',').next()?.parse().ok()?))

@@ -27,7 +27,7 @@ use crate::replicas;
 use crate::request::Failure;
 use crate::witness::{self, Records, Witness};
 use batches::Transactions;
-pub use cache::Write;
+pub(crate) use cache::Write;
 use canaries::Canaries;
 
 /// Commands in flight.
@@ -43,7 +43,7 @@ const PROBE_KEY: &[u8] = b"codis-transfer:format";
 
 /// A part of a command.
 #[derive(Clone, Copy, Debug)]
-pub enum Argument<'a> {
+pub(crate) enum Argument<'a> {
     /// One word.
     Word(&'a [u8]),
     /// Words that are bulk strings already.
@@ -60,7 +60,7 @@ pub enum Argument<'a> {
 /// After a failure it drops all commands: the copies at this server are lost, and those at other
 /// servers continue.
 #[derive(Debug)]
-pub struct Target {
+pub(crate) struct Target {
     /// The features of the server.
     pub features: Features,
     link: Link,
@@ -91,7 +91,7 @@ pub struct Target {
 
 impl Target {
     /// Connects under a name, and closes connections that ended processes left.
-    pub async fn open(
+    pub(crate) async fn open(
         addr: &str,
         login: &Login,
         name: &Name,
@@ -128,17 +128,17 @@ impl Target {
     }
 
     /// The address of the server.
-    pub fn addr(&self) -> &str {
+    pub(crate) fn addr(&self) -> &str {
         self.link.addr()
     }
 
     /// Why its copies are lost, if they are.
-    pub const fn failure(&self) -> Option<&Failure> {
+    pub(crate) const fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
     }
 
     /// Finds out whether the server reads dumps of a version, unless that is known.
-    pub async fn test_format(&mut self, version: u16) {
+    pub(crate) async fn test_format(&mut self, version: u16) {
         if self.formats.contains_key(&version) {
             return;
         }
@@ -164,12 +164,12 @@ impl Target {
     }
 
     /// Returns true if the server is known to refuse dumps of a version.
-    pub fn refuses_format(&self, version: u16) -> bool {
+    pub(crate) fn refuses_format(&self, version: u16) -> bool {
         self.formats.get(&version) == Some(&false)
     }
 
     /// Ends the copies at this server because it cannot store a key.
-    pub fn refuse(&mut self, db: u32, key: &[u8], what: Unsupported) {
+    pub(crate) fn refuse(&mut self, db: u32, key: &[u8], what: Unsupported) {
         if self.failure.is_none() {
             let (target, key) = (self.addr().to_owned(), key.escape_ascii().to_string());
             self.fail(Failure::Stopped(Obstacle::Key {
@@ -182,12 +182,12 @@ impl Target {
     }
 
     /// Queues a command for a database.
-    pub fn push<A: AsRef<[u8]>>(&mut self, db: u32, args: &[A]) {
+    pub(crate) fn push<A: AsRef<[u8]>>(&mut self, db: u32, args: &[A]) {
         self.queue(db, |out| encode_command(out, args));
     }
 
     /// Like [`Self::push`], for a command whose arguments may be encoded already.
-    pub fn push_arguments(&mut self, db: u32, arguments: &[Argument<'_>]) {
+    pub(crate) fn push_arguments(&mut self, db: u32, arguments: &[Argument<'_>]) {
         let words = |argument: &Argument<'_>| match argument {
             Argument::Word(_) => 1,
             Argument::Encoded { words, .. } => *words,
@@ -204,7 +204,7 @@ impl Target {
     }
 
     /// Queues an encoded command for a database.
-    pub fn forward(&mut self, db: u32, command: &[u8]) {
+    pub(crate) fn forward(&mut self, db: u32, command: &[u8]) {
         self.queue(db, |out| out.extend_from_slice(command));
     }
 
@@ -248,7 +248,7 @@ impl Target {
     }
 
     /// Returns the replies to `XINFO GROUPS`, after all queued commands; none after a failure.
-    pub async fn stream_groups(&mut self, db: u32, keys: &[Bytes]) -> Vec<Value> {
+    pub(crate) async fn stream_groups(&mut self, db: u32, keys: &[Bytes]) -> Vec<Value> {
         if !self.enter(db).await {
             return Vec::new();
         }
@@ -259,7 +259,7 @@ impl Target {
 
     /// Sends what is queued if there is enough of it, or if `all` is set. Limits the commands in
     /// flight.
-    pub async fn send(&mut self, all: bool) {
+    pub(crate) async fn send(&mut self, all: bool) {
         self.rename_finished().await;
         if self.unchecked == 0 {
             return self.check_memory().await;
@@ -276,7 +276,7 @@ impl Target {
     }
 
     /// Sends what is queued when the server has executed what was sent before.
-    pub async fn send_when_idle(&mut self) {
+    pub(crate) async fn send_when_idle(&mut self) {
         if self.failure.is_none() {
             self.expect(self.sent).await;
         }
@@ -284,7 +284,7 @@ impl Target {
     }
 
     /// Waits until the server has executed all commands.
-    pub async fn settle(&mut self) {
+    pub(crate) async fn settle(&mut self) {
         self.exchange(0).await;
         // A reply may have caused the deletion of a staged key.
         if self.awaited > 0 {
@@ -330,7 +330,7 @@ impl Target {
     }
 
     /// Whether a replica lacks the replication stream up to `goal`; see [`replicas::have_reached`].
-    pub async fn has_late_replica(&mut self, goal: &mut Option<u64>) -> bool {
+    pub(crate) async fn has_late_replica(&mut self, goal: &mut Option<u64>) -> bool {
         self.settle().await;
         if self.failure.is_some() {
             return false;
@@ -343,7 +343,7 @@ impl Target {
 
     /// Waits until the server and its replicas on record have executed all commands, and returns
     /// the mark. It is read on this connection, so it belongs to the process that has the copies.
-    pub async fn confirm(
+    pub(crate) async fn confirm(
         &mut self,
         witness: &mut Witness,
         records: &dyn Records,
@@ -368,7 +368,7 @@ impl Target {
     }
 
     /// Waits until the server and its replicas have executed all commands.
-    pub async fn replicate(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn replicate(&mut self) -> Result<(), Failure> {
         self.settle().await;
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
@@ -386,13 +386,13 @@ impl Target {
     }
 
     /// Waits until the server has executed all commands, and checks that it has dropped no keys.
-    pub async fn check_memory(&mut self) {
+    pub(crate) async fn check_memory(&mut self) {
         self.inspect(false).await;
     }
 
     /// Like [`Self::check_memory`], but skips a server that is busy. The next check covers that
     /// time too.
-    pub async fn poll_memory(&mut self) {
+    pub(crate) async fn poll_memory(&mut self) {
         if self.evicts_all {
             self.renew_canaries().await;
         }

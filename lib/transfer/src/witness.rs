@@ -157,7 +157,7 @@ impl Witness {
 }
 
 /// Reads the position of a server.
-pub async fn report(link: &mut Link) -> Result<Report, Error> {
+pub(crate) async fn report(link: &mut Link) -> Result<Report, Error> {
     let info = info(link).await?;
     parse(&info).ok_or_else(|| broken(link.addr(), &"no replication offset"))
 }

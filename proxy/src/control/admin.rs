@@ -41,7 +41,7 @@ const NO_PROFILER: &str = "no profiler is built in: run `perf record -g -p PID` 
 const SLOW_SHOWN: usize = 128;
 
 /// Returns all routes, behind the access guard.
-pub fn router(control: Arc<Control>) -> Guarded {
+pub(crate) fn router(control: Arc<Control>) -> Guarded {
     let (settings, model) = (control.settings(), &control.model);
     let guard = Guard::new(&settings.admin_auth, &settings.admin_hosts)
         .with_address(&settings.admin_addr)

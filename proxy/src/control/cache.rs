@@ -38,7 +38,7 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// It cannot be read, is damaged, or belongs to another product.
-pub fn load(path: &Path, product: &str) -> anyhow::Result<Option<Snapshot>> {
+pub(crate) fn load(path: &Path, product: &str) -> anyhow::Result<Option<Snapshot>> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.with_context(|| format!("open {}", path.display()))?,
@@ -90,7 +90,7 @@ fn store(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Keeps the file up to date until the process stops.
-pub async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
+pub(crate) async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
     let mut written = None;
     let mut failing = false;
     let mut ending = false;
@@ -140,7 +140,7 @@ pub async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
 ///
 /// # Errors
 /// A slot of the file cannot be applied.
-pub async fn serve(control: Arc<Control>, snapshot: Snapshot) -> anyhow::Result<()> {
+pub(crate) async fn serve(control: Arc<Control>, snapshot: Snapshot) -> anyhow::Result<()> {
     tokio::time::sleep(DASHBOARD_MAX).await;
     if control.is_filled() {
         return Ok(());

@@ -48,7 +48,7 @@ pub(super) struct Question {
 }
 
 impl Discovery {
-    pub fn new(shared: &Shared, model: &model::Proxy) -> Self {
+    pub(super) fn new(shared: &Shared, model: &model::Proxy) -> Self {
         let tls = shared.tls_port.as_ref().map(|port| port.number);
         let is_tls_only = shared.settings.proxy_tls.only;
         Self {
@@ -64,13 +64,13 @@ impl Discovery {
     }
 
     /// Returns the URL at which clients reach this proxy, without a password or a database.
-    pub fn url(&self) -> Option<String> {
+    pub(super) fn url(&self) -> Option<String> {
         let ports = &self.announcement.borrow().ports;
         let plain = ports.plain.as_ref().map(|addr| format!("redis://{addr}"));
         plain.or_else(|| ports.tls.as_ref().map(|addr| format!("rediss://{addr}")))
     }
 
-    pub fn named_count(&self) -> usize {
+    pub(crate) fn named_count(&self) -> usize {
         self.view.borrow().as_ref().map_or(0, |it| it.named_count())
     }
 }

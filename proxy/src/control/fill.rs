@@ -35,7 +35,7 @@ impl Control {
     ///
     /// # Errors
     /// As for [`Control::fill`], or a newer layout contradicts the slots.
-    pub async fn fill_at(
+    pub(crate) async fn fill_at(
         self: &Arc<Self>,
         slots: Vec<Slot>,
         number: Option<FillNumber>,

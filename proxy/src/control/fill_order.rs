@@ -22,7 +22,7 @@ pub struct FillNumber {
 
 /// The newest number of each slot.
 #[derive(Debug, Default)]
-pub struct FillOrder(Mutex<Newest>);
+pub(crate) struct FillOrder(Mutex<Newest>);
 
 #[derive(Debug)]
 struct Newest {
@@ -42,7 +42,7 @@ impl Default for Newest {
 impl FillOrder {
     /// Records a fill that is about to be applied. Returns false if any of its slots has a newer
     /// one.
-    pub fn take(&self, number: FillNumber, slots: &[Slot]) -> bool {
+    pub(crate) fn take(&self, number: FillNumber, slots: &[Slot]) -> bool {
         let mut newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if newest.run != number.run {
             *newest = Newest {

@@ -11,7 +11,7 @@ const FILLS_MAX: usize = 256;
 
 /// The fills in progress, in arrival order.
 #[derive(Debug, Default)]
-pub struct FillQueue {
+pub(crate) struct FillQueue {
     state: Mutex<State>,
     ended: Notify,
 }
@@ -32,7 +32,7 @@ impl State {
 
 /// A permit to fill some slots, valid until dropped.
 #[derive(Debug)]
-pub struct FillPermit<'a> {
+pub(crate) struct FillPermit<'a> {
     queue: &'a FillQueue,
     number: u64,
 }
@@ -51,7 +51,7 @@ impl FillQueue {
     }
 
     /// Waits for a permit to fill these slots. Returns `None` if too many fills are waiting.
-    pub async fn take(&self, slots: SlotSet) -> Option<FillPermit<'_>> {
+    pub(crate) async fn take(&self, slots: SlotSet) -> Option<FillPermit<'_>> {
         let permit = {
             let mut state = self.state();
             if state.fills.len() >= FILLS_MAX {

@@ -32,7 +32,7 @@ impl Section {
 
 impl Control {
     /// All sections.
-    pub fn info(&self) -> String {
+    pub(crate) fn info(&self) -> String {
         let sections = [
             self.about(),
             self.clients(),

@@ -37,7 +37,7 @@ const TRIES: u32 = 3;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// Returns the path of the record, if registration is configured.
-pub fn path(settings: &Settings, token: &str) -> Option<String> {
+pub(crate) fn path(settings: &Settings, token: &str) -> Option<String> {
     let product = &settings.product_name;
     let path = if settings.jodis_compatible {
         paths::jodis_compatible(product, token)

@@ -38,7 +38,7 @@ const LATE_MEMBER_MAX: Duration = Duration::from_millis(50);
 
 /// The leases of this proxy.
 #[derive(Debug)]
-pub struct LeaseManager {
+pub(crate) struct LeaseManager {
     /// The proxy's name at the sentinels. It differs from that of any other process at this
     /// address, which may still be running or have had the same id.
     holder: String,
@@ -107,7 +107,7 @@ impl State {
 
 impl LeaseManager {
     /// Creates the leases of a proxy at this address, with times relative to `origin`.
-    pub fn new(addr: &str, origin: Instant) -> Self {
+    pub(crate) fn new(addr: &str, origin: Instant) -> Self {
         Self {
             holder: format!(
                 "{addr}/{}.{}{DRAINING_SUFFIX}",
@@ -131,7 +131,7 @@ impl LeaseManager {
     }
 
     /// Replaces the set of sentinels whose leases count.
-    pub fn follow(&self, sentinels: &[String]) {
+    pub(crate) fn follow(&self, sentinels: &[String]) {
         let mut state = self.state();
         state.leases.follow(sentinels);
         state.down.clear();
@@ -139,26 +139,26 @@ impl LeaseManager {
     }
 
     /// Sets the revisions of the slot table, if it says that the product uses leases.
-    pub fn set_table(&self, table: Option<&Revisions>) {
+    pub(crate) fn set_table(&self, table: Option<&Revisions>) {
         if self.state().leases.set_table(self.now(), table) {
             self.claimed.send_modify(|count| *count += 1);
         }
     }
 
     /// Returns true if no write is possible with an outdated slot table.
-    pub fn is_fenced(&self) -> bool {
+    pub(crate) fn is_fenced(&self) -> bool {
         self.state().leases.is_fenced(self.now())
     }
 
     /// Returns the groups that have lost their lease because the slot table is outdated.
-    pub fn stale_groups(&self) -> Vec<u32> {
+    pub(crate) fn stale_groups(&self) -> Vec<u32> {
         let (now, state) = (self.now(), self.state());
         let is_stale = |id: &u32| state.leases.is_outdated(*id) && !state.may_write(now, *id);
         state.shown.keys().copied().filter(is_stale).collect()
     }
 
     /// Sets the groups that need leases, with their epochs.
-    pub fn apply(&self, groups: &BTreeMap<u32, (Epoch, Arc<WriteLease>)>) {
+    pub(crate) fn apply(&self, groups: &BTreeMap<u32, (Epoch, Arc<WriteLease>)>) {
         let mut state = self.state();
         let mut is_news = false;
         for (group, (epoch, _)) in groups {
@@ -281,7 +281,7 @@ impl LeaseManager {
     }
 
     /// Returns the groups whose in-sync set is too small to accept writes.
-    pub fn short_groups(&self) -> Vec<u32> {
+    pub(crate) fn short_groups(&self) -> Vec<u32> {
         let state = self.state();
         let short = state.shown.iter().filter(|(_, lease)| lease.is_short());
         short.map(|(group, _)| *group).collect()
@@ -314,13 +314,13 @@ impl LeaseManager {
     }
 
     /// Returns the groups that have had a lease. This process knows each master that it has used.
-    pub fn leased(&self) -> Vec<u32> {
+    pub(crate) fn leased(&self) -> Vec<u32> {
         self.state().leased.iter().copied().collect()
     }
 
     /// Returns the lease state of each group: `held`, `lost`, `stale` (lost because the slot table
     /// is outdated) or `off`. Empty if no group needs a lease.
-    pub fn words(&self) -> BTreeMap<String, String> {
+    pub(crate) fn words(&self) -> BTreeMap<String, String> {
         let (now, state) = (self.now(), self.state());
         let word = |group: &u32| match state.leases.write_permit(*group) {
             WritePermit::NotRequired => "off",

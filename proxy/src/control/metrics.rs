@@ -19,15 +19,15 @@ use crate::data::stats::counters::{Counter, Counters, ERROR_CODES, command_name}
 use crate::data::stats::latency::{self, CLASSES, Class, Sums};
 
 /// How often [`Metrics::sample`] is to be called.
-pub const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
+pub(crate) const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Bit of the statistics' flags that asks for the list of commands. Bit 2 would ask for slots,
 /// which only the overview has.
-pub const FLAG_COMMANDS: i64 = 1;
+pub(crate) const FLAG_COMMANDS: i64 = 1;
 /// Bit of the statistics' flags that asks for metrics of the runtime.
-pub const FLAG_RUNTIME: i64 = 4;
+pub(crate) const FLAG_RUNTIME: i64 = 4;
 /// All parts of the statistics.
-pub const FLAG_ALL: i64 = FLAG_COMMANDS | FLAG_RUNTIME;
+pub(crate) const FLAG_ALL: i64 = FLAG_COMMANDS | FLAG_RUNTIME;
 
 /// The codes of errors from servers that the client has not caused.
 const UNSERVED: [&str; 8] = [
@@ -42,7 +42,7 @@ const UNSERVED: [&str; 8] = [
 ];
 
 /// By address: connections, those that are up, queued and in-flight requests, replies, losses.
-pub type Backends = BTreeMap<Arc<str>, [u64; 6]>;
+pub(crate) type Backends = BTreeMap<Arc<str>, [u64; 6]>;
 
 /// Sums since start or reset.
 #[derive(Debug)]
@@ -95,24 +95,24 @@ impl Metrics {
     }
 
     /// Cores in use in the last second.
-    pub fn cores(&self) -> f64 {
+    pub(crate) fn cores(&self) -> f64 {
         self.state().cpu
     }
 
     /// Tasks of all workers.
-    pub fn tasks(&self) -> u64 {
+    pub(crate) fn tasks(&self) -> u64 {
         let ports = self.shared.ports.iter();
         let metrics = ports.filter_map(|port| port.runtime.get());
         metrics.map(|m| m.num_alive_tasks() as u64).sum()
     }
 
     /// Requests added to the slow log.
-    pub fn slow_total(&self) -> u64 {
+    pub(crate) fn slow_total(&self) -> u64 {
         self.shared.slow().next().map_or(0, |ring| ring.taken())
     }
 
     /// The latencies of a class of commands since the start.
-    pub fn latency(&self, class: Class) -> Sums {
+    pub(crate) fn latency(&self, class: Class) -> Sums {
         let mut sums = latency::EMPTY;
         for port in &self.shared.ports {
             port.counters.latency.add_to(class, &mut sums);
@@ -121,7 +121,7 @@ impl Metrics {
     }
 
     /// Returns the counters from which the dashboard computes charts and findings.
-    pub fn traffic(&self, uptime: Duration) -> Traffic {
+    pub(crate) fn traffic(&self, uptime: Duration) -> Traffic {
         let mut sums = latency::EMPTY;
         for port in &self.shared.ports {
             for (class, _) in CLASSES {
@@ -145,7 +145,7 @@ impl Metrics {
     }
 
     /// Seconds that requests of each class took, summed.
-    pub fn seconds_by_class(&self) -> [f64; CLASSES.len()] {
+    pub(crate) fn seconds_by_class(&self) -> [f64; CLASSES.len()] {
         let mut out = [0.0; CLASSES.len()];
         let counters = &self.shared.ports[0].counters;
         for (index, [_, micros, ..]) in self.commands().into_iter().enumerate() {
@@ -155,7 +155,7 @@ impl Metrics {
     }
 
     /// Connection statistics of all workers, by backend.
-    pub fn backends(&self) -> Backends {
+    pub(crate) fn backends(&self) -> Backends {
         let mut out = Backends::new();
         let links = self.shared.ports.iter().flat_map(|port| port.links());
         for link in links {
@@ -181,7 +181,7 @@ impl Metrics {
     }
 
     /// Samples the per-second metrics.
-    pub fn sample(&self) {
+    pub(crate) fn sample(&self) {
         let total = self.sum(|c| &c.total);
         let now = process::Sample::take().ok();
         let mut state = self.state();
@@ -206,7 +206,7 @@ impl Metrics {
     }
 
     /// Calls, microseconds, fails and errors by command, since the start.
-    pub fn commands(&self) -> Vec<[u64; 4]> {
+    pub(crate) fn commands(&self) -> Vec<[u64; 4]> {
         let mut out = vec![[0; 4]; self.shared.ports[0].counters.commands.len()];
         for port in &self.shared.ports {
             for (sums, command) in out.iter_mut().zip(&port.counters.commands) {

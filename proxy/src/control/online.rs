@@ -33,7 +33,7 @@ const CALL_MAX: Duration = Duration::from_secs(60);
 
 /// How to find the dashboard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Dashboard {
+pub(crate) enum Dashboard {
     /// At one of these comma-separated addresses.
     Address(String),
     /// In a coordinator.
@@ -51,7 +51,7 @@ pub enum Dashboard {
 ///
 /// # Errors
 /// Every attempt failed, or the dashboard serves another product.
-pub async fn bring_online(
+pub(crate) async fn bring_online(
     dashboard: &Dashboard,
     settings: &Settings,
     admin_addr: &str,
@@ -93,7 +93,10 @@ pub async fn bring_online(
 ///
 /// The sentinels refuse a table that lacks a hold. They accept one that lacks only the end of a
 /// hold, so that case is recognized by the dashboard's silence.
-pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>) -> Infallible {
+pub(crate) async fn refresh_when_stale(
+    control: &Control,
+    dashboard: Option<&Dashboard>,
+) -> Infallible {
     let mut was_stale = false;
     loop {
         beat::next(STALE_CHECK).await;

@@ -30,7 +30,7 @@ use crate::route::{Hold, Route, Table};
 
 /// Reads all counters at each scrape.
 #[derive(Debug)]
-pub struct ProxyCollector(pub Arc<Control>);
+pub(crate) struct ProxyCollector(pub Arc<Control>);
 
 impl Collector for ProxyCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
@@ -279,7 +279,7 @@ fn slots_by_state(out: &mut DescriptorEncoder<'_>, control: &Control) -> Encoded
 }
 
 /// Returns the number of slots in each state.
-pub fn slot_states(table: &Table) -> BTreeMap<&'static str, u64> {
+pub(crate) fn slot_states(table: &Table) -> BTreeMap<&'static str, u64> {
     let states = ["offline", "locked", "held", "migrating", "open"];
     let mut counts = BTreeMap::from(states.map(|state| (state, 0)));
     for route in &table.routes {

@@ -3,7 +3,7 @@
 //! Each master is checked once a second, from the workers' existing traffic. Only a master that has
 //! sent them no reply gets a `PING`, on a separate connection.
 
-pub mod judge;
+pub(crate) mod judge;
 mod shed;
 
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ impl Control {
     ///
     /// # Errors
     /// Why not.
-    pub fn readiness_for(&self, traffic: Traffic) -> Result<(), String> {
+    pub(crate) fn readiness_for(&self, traffic: Traffic) -> Result<(), String> {
         self.check_serving()?;
         if self.membership.borrow().is_drained {
             let why = "its host is drained (codis-admin host resume), or in a standby zone";
@@ -81,7 +81,7 @@ impl Control {
     }
 
     /// Returns the lines that follow `ready` in the body of `/ready`.
-    pub fn remarks(&self) -> Option<String> {
+    pub(crate) fn remarks(&self) -> Option<String> {
         let failing = describe(self.problems().iter()).map(|why| format!("writes fail: {why}"));
         let lines: Vec<String> = self.remark().into_iter().chain(failing).collect();
         (!lines.is_empty()).then(|| lines.join("\n"))

@@ -81,7 +81,7 @@ fn client() -> Result<Client, String> {
 
 /// Returns the keys with invalid sink addresses, and the reasons. These are not fatal: clients are
 /// served without reports.
-pub fn doubts(settings: &Settings) -> Vec<(&'static str, String)> {
+pub(crate) fn doubts(settings: &Settings) -> Vec<(&'static str, String)> {
     let json = settings.metrics_report_server.parse::<Target>().map(drop);
     let influx = influx::target(settings).map(drop);
     let statsd = statsd::target(&settings.metrics_report_statsd_server).map(drop);
@@ -98,7 +98,7 @@ pub fn doubts(settings: &Settings) -> Vec<(&'static str, String)> {
 }
 
 /// Starts a task for each sink that the settings name. They end with the process.
-pub fn start(control: &Arc<Control>) {
+pub(crate) fn start(control: &Arc<Control>) {
     let settings = control.settings();
     type Row<'a> = (
         &'a str,

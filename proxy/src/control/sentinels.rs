@@ -21,7 +21,7 @@ use seen::Seen;
 
 /// The watched sentinels, and the task that watches them.
 #[derive(Debug, Default)]
-pub struct Watching {
+pub(crate) struct Watching {
     servers: Vec<String>,
     seen: Seen,
     task: Option<JoinHandle<()>>,
@@ -29,19 +29,19 @@ pub struct Watching {
 
 impl Watching {
     /// The watched sentinels.
-    pub fn servers(&self) -> &[String] {
+    pub(crate) fn servers(&self) -> &[String] {
         &self.servers
     }
 
     /// Returns the subscription state of each.
-    pub fn seen(&self) -> &Seen {
+    pub(crate) fn seen(&self) -> &Seen {
         &self.seen
     }
 }
 
 impl Control {
     /// Replaces the set of watched sentinels.
-    pub fn watch(self: &Arc<Self>, servers: Vec<String>) {
+    pub(crate) fn watch(self: &Arc<Self>, servers: Vec<String>) {
         let mut watching = self.watching();
         let is_alive = |task: &JoinHandle<()>| !task.is_finished();
         if watching.servers == servers && watching.task.as_ref().is_some_and(is_alive) {
@@ -59,7 +59,7 @@ impl Control {
     }
 
     /// Restarts the subscriptions.
-    pub fn rewatch(self: &Arc<Self>) {
+    pub(crate) fn rewatch(self: &Arc<Self>) {
         self.restart(&mut self.watching());
     }
 
@@ -90,7 +90,7 @@ impl Control {
 
     /// Returns a warning if no sentinel is followed. Clients are still served, but only a dashboard
     /// can announce a new master.
-    pub fn remark(&self) -> Option<String> {
+    pub(crate) fn remark(&self) -> Option<String> {
         let watching = self.watching();
         let why = watching.seen.all_lost()?;
         let count = watching.servers.len();

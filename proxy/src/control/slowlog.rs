@@ -6,7 +6,7 @@ use super::Control;
 use crate::data::stats::slow::{self, Entry};
 
 /// An entry as the admin API shows it.
-pub type Shown = SlowRequest;
+pub(crate) type Shown = SlowRequest;
 
 impl From<&Entry> for Shown {
     fn from(entry: &Entry) -> Self {
@@ -26,13 +26,13 @@ impl From<&Entry> for Shown {
 
 impl Control {
     /// The latest slow requests, newest first.
-    pub fn slow_log(&self, max: usize) -> Vec<Shown> {
+    pub(crate) fn slow_log(&self, max: usize) -> Vec<Shown> {
         let entries = slow::latest(self.shared.slow(), max);
         entries.iter().map(|entry| Shown::from(&**entry)).collect()
     }
 
     /// Clears the slow log.
-    pub fn reset_slow_log(&self) {
+    pub(crate) fn reset_slow_log(&self) {
         slow::reset(self.shared.slow());
     }
 }

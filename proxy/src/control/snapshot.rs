@@ -55,12 +55,12 @@ pub struct Master {
 
 impl Snapshot {
     /// Whether any slot has an owner.
-    pub fn has_routes(&self) -> bool {
+    pub(crate) fn has_routes(&self) -> bool {
         self.slots.iter().any(|slot| !slot.backend_addr.is_empty())
     }
 
     /// Returns the groups that own slots or are the source of a migration.
-    pub fn owners(&self) -> BTreeSet<u32> {
+    pub(crate) fn owners(&self) -> BTreeSet<u32> {
         let owned = self.slots.iter().filter(|s| !s.backend_addr.is_empty());
         let from = self.slots.iter().filter(|s| !s.migrate_from.is_empty());
         owned
@@ -106,7 +106,7 @@ impl Control {
     }
 
     /// Makes the epochs, the term and the stamp of a snapshot the lower bound from now on.
-    pub fn remember(&self, snapshot: &Snapshot) {
+    pub(crate) fn remember(&self, snapshot: &Snapshot) {
         if let Some(layout) = &snapshot.layout {
             self.term
                 .fetch_max(layout.revision.term.0, Ordering::AcqRel);

@@ -14,7 +14,7 @@ mod handshake;
 mod keyspace;
 mod local;
 mod lua;
-pub mod mapping;
+pub(crate) mod mapping;
 mod others;
 mod patterns;
 mod permit;

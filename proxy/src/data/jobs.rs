@@ -56,7 +56,7 @@ pub(crate) struct Changes {
 }
 
 impl Job {
-    pub fn new<F>(steps: impl FnOnce(Task) -> F + 'static) -> Self
+    pub(crate) fn new<F>(steps: impl FnOnce(Task) -> F + 'static) -> Self
     where
         F: Future<Output = Answer> + 'static,
     {
@@ -64,7 +64,7 @@ impl Job {
     }
 
     /// Returns the same job, which keeps `value` until it ends.
-    pub fn holding<T: 'static>(self, value: T) -> Self {
+    pub(crate) fn holding<T: 'static>(self, value: T) -> Self {
         Self::new(move |task| {
             let steps = (self.0)(task);
             async move {
@@ -76,7 +76,7 @@ impl Job {
     }
 
     /// Runs the job to its end, even if the client disconnects. `raw` is for the slow log.
-    pub fn start(
+    pub(crate) fn start(
         self,
         router: Rc<Router>,
         caller: Caller,

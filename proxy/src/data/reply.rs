@@ -34,7 +34,7 @@ impl Reply<'_> {
 
 /// What a reply means besides its bytes. Worse outcomes compare greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// A backend answered, or the proxy answered a command of its own.
     Answered,
     /// The proxy does not forward such a request; the client is at fault.
@@ -58,27 +58,27 @@ pub(crate) struct Failure(pub Bytes, pub Outcome);
 
 impl Failure {
     /// The proxy could not get an answer.
-    pub const fn failed(reply: Bytes) -> Self {
+    pub(crate) const fn failed(reply: Bytes) -> Self {
         Self(reply, Outcome::Failed)
     }
 
     /// The proxy does not run such a request.
-    pub const fn refused(reply: Bytes) -> Self {
+    pub(crate) const fn refused(reply: Bytes) -> Self {
         Self(reply, Outcome::Refused)
     }
 }
 
 /// `+OK`.
-pub const OK: Bytes = Bytes::from_static(b"+OK\r\n");
+pub(crate) const OK: Bytes = Bytes::from_static(b"+OK\r\n");
 /// `+PONG`.
-pub const PONG: Bytes = Bytes::from_static(b"+PONG\r\n");
+pub(crate) const PONG: Bytes = Bytes::from_static(b"+PONG\r\n");
 /// Sent on accept when the limit of sessions is reached.
-pub const MAX_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
+pub(crate) const MAX_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 /// Sent on accept when too few descriptors are left.
-pub const NO_FILES: &[u8] =
+pub(crate) const NO_FILES: &[u8] =
     b"-ERR max number of clients reached: the proxy is at its limit of open files\r\n";
 /// Sent on accept before `start`.
-pub const NOT_ONLINE: &[u8] = b"-ERR router is not online\r\n";
+pub(crate) const NOT_ONLINE: &[u8] = b"-ERR router is not online\r\n";
 /// Sent in plaintext to a client that does not start a handshake on a TLS port.
 pub(crate) const TLS_EXPECTED: &[u8] = b"-ERR this port requires TLS: enable TLS in the client\r\n";
 /// Sent on accept at a TLS socket of systemd that no setting names.
@@ -87,24 +87,24 @@ pub(crate) const TLS_OFF: &[u8] = b"-ERR this port is not in use: check proxy_tl
 pub(crate) const SENTINEL_OFF: &[u8] =
     b"-ERR this port is not in use: check proxy_sentinel_addr\r\n";
 /// Sent to a session that did not authenticate.
-pub const NO_AUTH: Bytes = Bytes::from_static(b"-NOAUTH Authentication required\r\n");
+pub(crate) const NO_AUTH: Bytes = Bytes::from_static(b"-NOAUTH Authentication required\r\n");
 /// HELLO with a version that is not spoken.
-pub const NO_PROTO: Bytes = Bytes::from_static(b"-NOPROTO unsupported protocol version\r\n");
+pub(crate) const NO_PROTO: Bytes = Bytes::from_static(b"-NOPROTO unsupported protocol version\r\n");
 /// The slot has no backend.
-pub const SLOT_NOT_READY: Bytes =
+pub(crate) const SLOT_NOT_READY: Bytes =
     Bytes::from_static(b"-ERR handle request, slot is not ready, may be offline\r\n");
 /// A command name of 0 or more than 64 bytes.
-pub const BAD_COMMAND_LENGTH: Bytes =
+pub(crate) const BAD_COMMAND_LENGTH: Bytes =
     Bytes::from_static(b"-ERR handle request, bad command length, too short or too long\r\n");
 /// The slot stayed locked for longer than a request may wait.
-pub const SLOT_LOCKED: Bytes =
+pub(crate) const SLOT_LOCKED: Bytes =
     Bytes::from_static(b"-ERR handle request, slot is locked for too long\r\n");
 
 /// A key stayed in migration for longer than a request may wait.
-pub const KEY_MOVING: Bytes =
+pub(crate) const KEY_MOVING: Bytes =
     Bytes::from_static(b"-ERR handle request, key is being migrated for too long\r\n");
 /// No more requests may wait for locked and migrating slots.
-pub const SLOT_WAIT_FULL: Bytes = Bytes::from_static(
+pub(crate) const SLOT_WAIT_FULL: Bytes = Bytes::from_static(
     b"-ERR handle request, too many requests wait for locked or migrating slots\r\n",
 );
 
@@ -141,7 +141,7 @@ pub(crate) const BEHIND_HOLE: Bytes = Bytes::from_static(
       master. Handle that error first, and then repeat this write\r\n",
 );
 /// A script beyond the limit of the script cache.
-pub const SCRIPT_TOO_LARGE: Bytes =
+pub(crate) const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");
 
 /// The reply to `FUNCTION LOAD` of a migration's receipt.
@@ -157,7 +157,7 @@ pub(crate) const TOO_LARGE: Bytes = Bytes::from_static(
 );
 
 /// An error reply of any text; line breaks inside it become spaces.
-pub fn error(text: &str) -> Bytes {
+pub(crate) fn error(text: &str) -> Bytes {
     let mut out = String::with_capacity(text.len() + 3);
     out.push('-');
     out.extend(
@@ -176,7 +176,7 @@ pub(crate) fn tls_only(port: u16) -> Bytes {
 }
 
 /// A command that clients may not send.
-pub fn not_allowed(name: &str) -> Bytes {
+pub(crate) fn not_allowed(name: &str) -> Bytes {
     error(&format!(
         "ERR handle request, command '{name}' is not allowed"
     ))
@@ -200,26 +200,26 @@ pub(crate) fn cross_group() -> Bytes {
 }
 
 /// A wrong number of arguments.
-pub fn wrong_arguments(name: &str) -> Bytes {
+pub(crate) fn wrong_arguments(name: &str) -> Bytes {
     error(&format!(
         "ERR wrong number of arguments for '{name}' command"
     ))
 }
 
 /// A backend named by its address that the proxy does not know.
-pub fn no_backend(addr: &str) -> Bytes {
+pub(crate) fn no_backend(addr: &str) -> Bytes {
     error(&format!("ERR backend server '{addr}' not found"))
 }
 
 /// A request that reached no backend, or a read whose reply got lost permanently.
-pub fn backend_failure(reason: &str) -> Bytes {
+pub(crate) fn backend_failure(reason: &str) -> Bytes {
     error(&format!(
         "ERR handle response, backend conn failure, {reason}"
     ))
 }
 
 /// A write that was sent and never answered.
-pub fn outcome_unknown(reason: &str) -> Bytes {
+pub(crate) fn outcome_unknown(reason: &str) -> Bytes {
     error(&format!(
         "ERR handle response, backend conn failure, outcome of the write is unknown: {reason}"
     ))
@@ -242,7 +242,7 @@ pub(crate) fn is_null(reply: &[u8]) -> bool {
 }
 
 /// A write that too few replicas had in time.
-pub fn no_replicas(replicas: u16, timeout: TimeSpan) -> Bytes {
+pub(crate) fn no_replicas(replicas: u16, timeout: TimeSpan) -> Bytes {
     error(&format!(
         "NOREPLICAS the master has executed the write, but fewer than {replicas} replicas \
          confirmed it within {timeout}: a failover can undo it. Read before you repeat it"
@@ -277,12 +277,12 @@ pub(crate) fn no_sentinel(port: Option<u16>) -> Bytes {
 }
 
 /// A request that is not RESP.
-pub fn protocol_error(reason: &str) -> Bytes {
+pub(crate) fn protocol_error(reason: &str) -> Bytes {
     error(&format!("ERR Protocol error: {reason}"))
 }
 
 /// A bulk string.
-pub fn bulk(data: &[u8]) -> Bytes {
+pub(crate) fn bulk(data: &[u8]) -> Bytes {
     let mut out = format!("${}\r\n", data.len()).into_bytes();
     out.extend_from_slice(data);
     out.extend_from_slice(b"\r\n");
@@ -290,7 +290,7 @@ pub fn bulk(data: &[u8]) -> Bytes {
 }
 
 /// An integer.
-pub fn integer(value: u64) -> Bytes {
+pub(crate) fn integer(value: u64) -> Bytes {
     Bytes::from(format!(":{value}\r\n"))
 }
 

@@ -1,7 +1,7 @@
 //! A request on its way through a worker.
 
-pub mod raw;
-pub mod wait_queue;
+pub(crate) mod raw;
+pub(crate) mod wait_queue;
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -15,7 +15,7 @@ use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
 use self::raw::Raw;
-pub use crate::data::reply::Outcome;
+pub(crate) use crate::data::reply::Outcome;
 use crate::data::reply::{self, Reply};
 use crate::data::session::Session;
 use crate::route::{BackendId, Route, Table};
@@ -25,7 +25,7 @@ use crate::route::{BackendId, Route, Table};
 /// A server answers each connection in one version of the protocol, so sessions with different
 /// versions share no connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lane {
+pub(crate) struct Lane {
     /// One of several parallel connections.
     pub number: u16,
     /// One of the links that share its sessions while a master syncs.
@@ -38,14 +38,14 @@ pub struct Lane {
 
 impl Lane {
     /// Returns true if the connection uses RESP3.
-    pub const fn is_resp3(self) -> bool {
+    pub(crate) const fn is_resp3(self) -> bool {
         matches!(self.protocol, Protocol::Resp3)
     }
 }
 
 /// The place in a session's ring that waits for a reply.
 #[derive(Clone, Debug)]
-pub struct Caller {
+pub(crate) struct Caller {
     /// The session.
     pub session: Rc<Session>,
     /// The place in its ring.
@@ -55,7 +55,13 @@ pub struct Caller {
 impl Caller {
     /// Delivers the reply to `request`, and logs the request if it was slow.
     #[inline]
-    pub fn complete(&self, request: &Request, backend: &str, reply: Reply<'_>, outcome: Outcome) {
+    pub(crate) fn complete(
+        &self,
+        request: &Request,
+        backend: &str,
+        reply: Reply<'_>,
+        outcome: Outcome,
+    ) {
         let session = &self.session;
         let took = session.complete(self.place, reply, outcome);
         session.note_time(took, request.since, &request.raw, backend);
@@ -64,7 +70,7 @@ impl Caller {
 
 /// A command of a client that is not one request for one slot: a split `MGET`, a broadcast, or a
 /// step of a migration. Each of its requests has a `part` number that the composite chooses.
-pub trait Composite: Debug {
+pub(crate) trait Composite: Debug {
     /// Returns the session that waits.
     fn session(&self) -> &Rc<Session>;
 
@@ -168,14 +174,14 @@ pub(crate) const fn effect(access: Access, is_final: bool) -> Effect {
 }
 
 /// Receives the reply to a request of the proxy itself.
-pub trait ReplyHandler: Debug {
+pub(crate) trait ReplyHandler: Debug {
     /// Handles the reply.
     fn on_reply(&self, reply: &[u8], outcome: Outcome);
 }
 
 /// What waits for the reply.
 #[derive(Clone, Debug)]
-pub enum Origin {
+pub(crate) enum Origin {
     /// A client, for exactly this reply.
     Client(Caller),
     /// A composite, for one of its parts.
@@ -186,7 +192,7 @@ pub enum Origin {
 
 /// A request that waits for a reply.
 #[derive(Clone, Debug)]
-pub struct Request {
+pub(crate) struct Request {
     /// A whole multi-bulk request.
     pub raw: Raw,
     /// What waits for the reply.
@@ -213,7 +219,7 @@ pub struct Request {
 
 impl Request {
     /// Creates a request of the proxy itself, whose reply is dropped.
-    pub fn internal(raw: Bytes, now: u64) -> Self {
+    pub(crate) fn internal(raw: Bytes, now: u64) -> Self {
         Self {
             raw: Raw::from(raw),
             origin: Origin::Internal(None),
@@ -230,12 +236,12 @@ impl Request {
     }
 
     /// Delivers a reply that the proxy made.
-    pub fn finish(self, reply: Reply<'_>, outcome: Outcome) {
+    pub(crate) fn finish(self, reply: Reply<'_>, outcome: Outcome) {
         self.deliver("", reply, outcome);
     }
 
     /// Delivers the reply of a server.
-    pub fn finish_from(&self, backend: &str, reply: Reply<'_>, outcome: Outcome) {
+    pub(crate) fn finish_from(&self, backend: &str, reply: Reply<'_>, outcome: Outcome) {
         if let Some(session) = self.session() {
             session
                 .local
@@ -263,7 +269,7 @@ impl Request {
     }
 
     /// Returns true if `test` holds for a slot of this request.
-    pub fn any_slot(&self, mut test: impl FnMut(SlotId) -> bool) -> bool {
+    pub(crate) fn any_slot(&self, mut test: impl FnMut(SlotId) -> bool) -> bool {
         match (self.slot, &self.origin) {
             (Some(slot), _) => test(slot),
             (None, Origin::Composite(whole, part)) => whole.any_slot(*part, &mut test),
@@ -273,7 +279,7 @@ impl Request {
 
     /// Returns the composite that it is a part of.
     #[inline]
-    pub fn composite(&self) -> Option<&dyn Composite> {
+    pub(crate) fn composite(&self) -> Option<&dyn Composite> {
         match &self.origin {
             Origin::Composite(whole, _) => Some(&**whole),
             Origin::Client(_) | Origin::Internal(_) => None,
@@ -282,7 +288,7 @@ impl Request {
 
     /// Returns true for a request of the proxy itself.
     #[inline]
-    pub const fn is_internal(&self) -> bool {
+    pub(crate) const fn is_internal(&self) -> bool {
         matches!(self.origin, Origin::Internal(_))
     }
 
@@ -408,12 +414,12 @@ impl Request {
 
     /// Returns true if slots route it, so that another backend could answer it as well.
     #[inline]
-    pub fn is_routed(&self) -> bool {
+    pub(crate) fn is_routed(&self) -> bool {
         self.slot.is_some() || self.composite().is_some_and(Composite::is_routed)
     }
 
     /// Returns true if `backend` is the master that must run it under `route`.
-    pub fn belongs_on(&self, route: &Route, backend: BackendId) -> bool {
+    pub(crate) fn belongs_on(&self, route: &Route, backend: BackendId) -> bool {
         match self.composite() {
             Some(whole) => whole.belongs_on(route, backend),
             None => route.master == Some(backend),
@@ -422,7 +428,7 @@ impl Request {
 
     /// Returns the session that waits.
     #[inline]
-    pub fn session(&self) -> Option<&Rc<Session>> {
+    pub(crate) fn session(&self) -> Option<&Rc<Session>> {
         match &self.origin {
             Origin::Client(caller) => Some(&caller.session),
             Origin::Composite(whole, _) => Some(whole.session()),
@@ -432,7 +438,7 @@ impl Request {
 
     /// Returns true if it need not be sent: it changes nothing, and its client has gone.
     #[inline]
-    pub fn is_moot(&self) -> bool {
+    pub(crate) fn is_moot(&self) -> bool {
         self.access != Access::Write && self.session().is_some_and(|session| session.is_closed())
     }
 }

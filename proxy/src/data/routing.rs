@@ -5,9 +5,9 @@
 //! slots or servers is a [`Composite`](crate::data::request::Composite): [`split`], [`together`]
 //! or [`broadcast`].
 
-pub mod broadcast;
-pub mod dispatch;
-pub mod migrate;
-pub mod parking;
-pub mod split;
-pub mod together;
+pub(crate) mod broadcast;
+pub(crate) mod dispatch;
+pub(crate) mod migrate;
+pub(crate) mod parking;
+pub(crate) mod split;
+pub(crate) mod together;

@@ -6,17 +6,17 @@
 //! session holds no buffers: the worker lends them to busy ones ([`buffer_pool`]).
 
 mod abandoned;
-pub mod buffer_pool;
+pub(crate) mod buffer_pool;
 mod holes;
 mod limits;
 mod listening;
-pub mod local;
+pub(crate) mod local;
 mod login;
 pub(crate) mod memory;
 mod muted;
 mod presence;
 mod reports;
-pub mod ring;
+pub(crate) mod ring;
 mod signals;
 mod subscriptions;
 pub(crate) mod unread;
@@ -50,10 +50,10 @@ pub(crate) use signals::{Receipt, invalidation};
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.
-pub const WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub(crate) const WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of replies that a client has not read yet, or that wait for others before them, before
 /// its session stops reading, unless the client does not read at all: see `unread`.
-pub const UNREAD_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const UNREAD_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of replies that the requests in flight of one session may bring, by the size of its last
 /// replies. A client that asks for large values has few in flight, so it cannot fill the memory.
 const EXPECTED_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -64,7 +64,7 @@ const IN_FLIGHT_MIN: usize = 32;
 
 /// The part of a client connection into which backends deliver replies.
 #[derive(Debug)]
-pub struct Session {
+pub(crate) struct Session {
     /// Unique in the product.
     pub id: u64,
     /// The address of the client, if it has one.
@@ -187,24 +187,24 @@ impl Session {
     }
 
     /// The address of the client as text.
-    pub fn peer(&self) -> String {
+    pub(crate) fn peer(&self) -> String {
         self.peer
             .map_or_else(|| "unix:0".to_owned(), |peer| peer.to_string())
     }
 
     /// Returns true if the client uses RESP3.
-    pub fn is_resp3(&self) -> bool {
+    pub(crate) fn is_resp3(&self) -> bool {
         self.is_resp3.get()
     }
 
     /// Records the name and the protocol that the client has chosen.
-    pub fn identify(&self, name: Option<Rc<[u8]>>, protocol: Protocol) {
+    pub(crate) fn identify(&self, name: Option<Rc<[u8]>>, protocol: Protocol) {
         self.name.replace(name);
         self.is_resp3.set(protocol == Protocol::Resp3);
     }
 
     /// Returns true if the client is gone.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.closed.get()
     }
 
@@ -227,7 +227,7 @@ impl Session {
 
     /// Ends the session. Replies that are complete are sent if the socket takes them; later ones
     /// are dropped, so a blocking command must put back what it pops from now on.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         self.killed.set(true);
         self.hang_up();
         self.wake();
@@ -242,7 +242,7 @@ impl Session {
     }
 
     /// Microseconds since something was read; since something was written while replies wait.
-    pub fn idle(&self) -> (u64, Option<u64>) {
+    pub(crate) fn idle(&self) -> (u64, Option<u64>) {
         let now = self.local.now();
         let read = now.saturating_sub(self.read_at.get());
         let written = now.saturating_sub(self.write_at.get());
@@ -262,7 +262,7 @@ impl Session {
     }
 
     /// Takes a place in the ring for a request that is decoded now.
-    pub fn open(&self, command: u16, bytes: usize) -> u64 {
+    pub(crate) fn open(&self, command: u16, bytes: usize) -> u64 {
         let meta = Meta {
             command,
             bytes: bytes as u32,
@@ -281,7 +281,7 @@ impl Session {
 
     /// Puts a reply into its place. Replies beyond the last one are dropped. Returns how long it
     /// took in microseconds, if the place was there.
-    pub fn complete(&self, place: u64, reply: Reply<'_>, outcome: Outcome) -> Option<u64> {
+    pub(crate) fn complete(&self, place: u64, reply: Reply<'_>, outcome: Outcome) -> Option<u64> {
         if self.closed.get() || self.killed.get() {
             return None;
         }
@@ -297,7 +297,7 @@ impl Session {
     }
 
     /// Like [`Session::complete`], and the session closes after this reply.
-    pub fn complete_last(&self, place: u64, reply: Reply<'_>) {
+    pub(crate) fn complete_last(&self, place: u64, reply: Reply<'_>) {
         self.put(place, reply, true, Outcome::Answered);
     }
 

@@ -3,18 +3,18 @@
 //! The workers receive the route table and the request to stop. Each publishes its counters, the
 //! version of its table, and the held slots that still have requests in flight.
 
-pub mod drained;
-pub mod fence;
-pub mod held;
+pub(crate) mod drained;
+pub(crate) mod fence;
+pub(crate) mod held;
 pub(crate) mod holders;
 pub(crate) mod inquiries;
 pub(crate) mod late_writes;
 pub(crate) mod lines;
 pub(crate) mod pause;
-pub mod pubsub;
+pub(crate) mod pubsub;
 mod recording;
-pub mod scripts;
-pub mod tls_port;
+pub(crate) mod scripts;
+pub(crate) mod tls_port;
 pub(crate) mod users;
 
 use std::hash::{BuildHasher, RandomState};
@@ -282,12 +282,12 @@ impl Shared {
     }
 
     /// Returns true if a server has been found not to support RESP3.
-    pub fn lacks_resp3(&self) -> bool {
+    pub(crate) fn lacks_resp3(&self) -> bool {
         self.lacks_resp3.load(Ordering::Relaxed)
     }
 
     /// Returns true if sessions may use RESP3.
-    pub fn accepts_resp3(&self) -> bool {
+    pub(crate) fn accepts_resp3(&self) -> bool {
         self.settings.session_resp3 && !self.lacks_resp3()
     }
 
@@ -317,30 +317,30 @@ impl Shared {
     }
 
     /// Records that a server does not support RESP3. Returns true the first time.
-    pub fn decline_resp3(&self) -> bool {
+    pub(crate) fn decline_resp3(&self) -> bool {
         !self.lacks_resp3.swap(true, Ordering::Relaxed)
     }
 
     /// Replicas that must have a write before it is confirmed: the number of this proxy or that of
     /// its product, whichever is higher.
-    pub fn write_ack(&self) -> u16 {
+    pub(crate) fn write_ack(&self) -> u16 {
         let product = self.product_write_ack.load(Ordering::Relaxed);
         product.max(self.settings.proxy_write_ack)
     }
 
     /// The slow requests of every worker.
-    pub fn slow(&self) -> impl Iterator<Item = &SlowLog> {
+    pub(crate) fn slow(&self) -> impl Iterator<Item = &SlowLog> {
         self.ports.iter().map(|port| &port.slow)
     }
 
     /// Iterates over the workers that have been started.
-    pub fn started(&self) -> impl Iterator<Item = &Port> {
+    pub(crate) fn started(&self) -> impl Iterator<Item = &Port> {
         let is_started = |port: &&Port| port.started.load(Ordering::Acquire);
         self.ports.iter().map(|port| &**port).filter(is_started)
     }
 
     /// Wakes all workers, so that they read this state again.
-    pub fn wake_workers(&self) {
+    pub(crate) fn wake_workers(&self) {
         for port in &self.ports {
             port.wake.notify_one();
         }

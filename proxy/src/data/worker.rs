@@ -1,9 +1,9 @@
 //! One thread of the data path: its event loop, its timers, and its reaction to the control side.
 
-pub mod alarm;
+pub(crate) mod alarm;
 mod drive;
-pub mod sweep;
-pub mod unsafe_memory;
+pub(crate) mod sweep;
+pub(crate) mod unsafe_memory;
 mod yields;
 
 use std::io;
@@ -20,15 +20,15 @@ use crate::data::client::registry::Clients;
 use crate::data::net::socket::Listener;
 use crate::data::pubsub::Hub;
 use crate::data::routing::dispatch::Router;
-pub use crate::data::session::local::Local;
-pub use crate::data::shared::{Port, Shared};
+pub(crate) use crate::data::session::local::Local;
+pub(crate) use crate::data::shared::{Port, Shared};
 
 /// How often a stopping worker checks whether its sessions have ended.
 const DRAIN_POLL: Duration = Duration::from_millis(20);
 
 /// One worker.
 #[derive(Debug)]
-pub struct Worker {
+pub(crate) struct Worker {
     /// Its clock, counters and sockets.
     pub local: Rc<Local>,
     router: Rc<Router>,
@@ -40,7 +40,7 @@ impl Worker {
     ///
     /// # Errors
     /// The process has no file descriptor left.
-    pub fn new(shared: Arc<Shared>, index: usize) -> io::Result<Rc<Self>> {
+    pub(crate) fn new(shared: Arc<Shared>, index: usize) -> io::Result<Rc<Self>> {
         let local = Rc::new(Local::new(shared, index)?);
         let router = Router::new(local.clone());
         let version = router.backends.table.borrow().version;
@@ -59,7 +59,7 @@ impl Worker {
     ///
     /// # Errors
     /// The runtime cannot watch sockets.
-    pub async fn run(self: Rc<Self>, listeners: Vec<Listener>) -> io::Result<()> {
+    pub(crate) async fn run(self: Rc<Self>, listeners: Vec<Listener>) -> io::Result<()> {
         let runtime = tokio::runtime::Handle::current();
         let _ = self.local.port.runtime.set(runtime.metrics());
         tokio::task::spawn_local(Sweeper::new(self.clients.clone()).run());

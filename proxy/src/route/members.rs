@@ -30,21 +30,21 @@ impl Members {
     }
 
     /// Draws a ticket for the next lease requests.
-    pub fn draw_ticket(&self, index: u8) -> u64 {
+    pub(crate) fn draw_ticket(&self, index: u8) -> u64 {
         let mut members = self.lock();
         let ticket = TICKETS.fetch_add(1, Ordering::AcqRel) + 1;
         members.entry(index).or_default().ticket = ticket;
         ticket
     }
 
-    pub fn standing(&self, index: u8) -> Standing {
+    pub(crate) fn standing(&self, index: u8) -> Standing {
         let standing = self.lock().get(&index).map(|it| it.standing);
         standing.unwrap_or_default()
     }
 
     /// Passes each member's last ticket to `ask`, and stores the result. Returns true if workers
     /// should act on it at once.
-    pub fn exchange(&self, mut ask: impl FnMut(u8, u64) -> Standing) -> bool {
+    pub(crate) fn exchange(&self, mut ask: impl FnMut(u8, u64) -> Standing) -> bool {
         let mut is_urgent = false;
         for (index, member) in self.lock().iter_mut() {
             let (old, new) = (member.standing, ask(*index, member.ticket));
@@ -55,12 +55,12 @@ impl Members {
     }
 
     /// Records why a member's marks do not arrive.
-    pub fn note_failure(&self, index: u8, now: u64, reason: &str) {
+    pub(crate) fn note_failure(&self, index: u8, now: u64, reason: &str) {
         self.lock().entry(index).or_default().failure = Some((now, reason.to_owned()));
     }
 
     /// Returns the recent failures of members for which sentinels have vouched.
-    pub fn failures(&self, now: u64) -> Vec<(u8, String)> {
+    pub(crate) fn failures(&self, now: u64) -> Vec<(u8, String)> {
         let recent = |(index, member): (&u8, &Member)| {
             let (at, reason) = member.failure.as_ref()?;
             let counts = now < at + FAILURE_LASTS && member.standing.vouched > 0;

@@ -44,7 +44,7 @@ pub enum Problem {
 
 /// Slots, groups, and the source of their last update.
 #[derive(Debug)]
-pub struct RouteState {
+pub(crate) struct RouteState {
     version: u64,
     slots: Vec<api::Slot>,
     /// The same, for tables to share. Copying them for each table would delay failovers.
@@ -67,7 +67,7 @@ pub struct RouteState {
 
 impl RouteState {
     /// Creates a state without routes. `replicas` says whether reads may go to replicas.
-    pub fn new(replicas: bool) -> Self {
+    pub(crate) fn new(replicas: bool) -> Self {
         let slots = SlotId::all().map(|s| api::Slot {
             id: s.get(),
             ..api::Slot::default()
@@ -95,7 +95,7 @@ impl RouteState {
     ///
     /// # Errors
     /// The first slot that cannot be applied.
-    pub fn check(slots: &[api::Slot]) -> Result<(), Problem> {
+    pub(crate) fn check(slots: &[api::Slot]) -> Result<(), Problem> {
         for slot in slots {
             SlotId::new(slot.id).ok_or(Problem::SlotId)?;
             if slot.forward_method > api::Slot::FORWARD_PINNED {
@@ -116,13 +116,13 @@ impl RouteState {
     }
 
     /// Returns true if `slots` pin or unpin a database.
-    pub fn changes_pins(&self, slots: &[api::Slot]) -> bool {
+    pub(crate) fn changes_pins(&self, slots: &[api::Slot]) -> bool {
         let differs = |new: &api::Slot| self.slots[usize::from(new.id)].pinned != new.pinned;
         slots.iter().any(differs)
     }
 
     /// Returns true if the slots come from a dashboard whose product has pins.
-    pub fn is_pinned(&self) -> bool {
+    pub(crate) fn is_pinned(&self) -> bool {
         let is_marked = |slot: &api::Slot| slot.forward_method == api::Slot::FORWARD_PINNED;
         let mut pinned = self.slots.iter().filter(|slot| !slot.pinned.is_empty());
         pinned.any(is_marked)
@@ -131,7 +131,7 @@ impl RouteState {
     /// Returns the slots that must drain before `slots` are filled: those with a planned change of
     /// owner, and those that become locked. There is no wait for a master that an election
     /// replaced. A change of pins drains all slots, because any may have keys of that database.
-    pub fn barrier(&self, slots: &[api::Slot]) -> Vec<u16> {
+    pub(crate) fn barrier(&self, slots: &[api::Slot]) -> Vec<u16> {
         if self.changes_pins(slots) {
             let online = self.slots.iter().filter(|it| !it.backend_addr.is_empty());
             return online.map(|slot| slot.id).collect();
@@ -152,7 +152,7 @@ impl RouteState {
     }
 
     /// Ends a barrier without a fill: these slots resume on their old routes.
-    pub fn release(&mut self, slots: &[u16]) {
+    pub(crate) fn release(&mut self, slots: &[u16]) {
         for &slot in slots {
             self.holds.remove(&slot);
             if self.slots[usize::from(slot)].is_fully_locked() {
@@ -162,14 +162,14 @@ impl RouteState {
     }
 
     /// Parks the new requests of these slots.
-    pub fn hold(&mut self, slots: &[u16], hold: Hold) {
+    pub(crate) fn hold(&mut self, slots: &[u16], hold: Hold) {
         for &slot in slots {
             self.holds.insert(slot, hold);
         }
     }
 
     /// Applies slots that passed [`RouteState::check`], and ends their barrier.
-    pub fn fill(&mut self, slots: &[api::Slot]) {
+    pub(crate) fn fill(&mut self, slots: &[api::Slot]) {
         for slot in slots {
             let next = self.decide(slot);
             for named in [source_of(&next), master_of(&next)] {
@@ -195,19 +195,19 @@ impl RouteState {
     }
 
     /// Like [`RouteState::fill`], for slots that belong to `layout`.
-    pub fn fill_at(&mut self, slots: &[api::Slot], layout: Option<&Layout>) {
+    pub(crate) fn fill_at(&mut self, slots: &[api::Slot], layout: Option<&Layout>) {
         self.fill(slots);
         let revision = layout.map_or(Revision::ZERO, |it| it.revision);
         self.fence.filled(revision, slots);
     }
 
     /// Records the layout of a fill, before its slots.
-    pub fn announce(&mut self, layout: Option<&Layout>) {
+    pub(crate) fn announce(&mut self, layout: Option<&Layout>) {
         self.fence.announce(layout);
     }
 
     /// Returns false if a fill of this revision would open a route that a newer layout has closed.
-    pub fn admits(&self, revision: Revision, slots: &[api::Slot]) -> bool {
+    pub(crate) fn admits(&self, revision: Revision, slots: &[api::Slot]) -> bool {
         let old = |new: &api::Slot| &self.slots[usize::from(new.id)];
         slots
             .iter()
@@ -215,7 +215,7 @@ impl RouteState {
     }
 
     /// Applies stored slots with their layout. A newer layout from a dashboard stays in force.
-    pub fn restore(&mut self, slots: &[api::Slot], layout: Option<&Layout>) {
+    pub(crate) fn restore(&mut self, slots: &[api::Slot], layout: Option<&Layout>) {
         self.fill(slots);
         if layout.is_some() {
             self.fence.announce(layout);
@@ -224,7 +224,7 @@ impl RouteState {
     }
 
     /// The state of the slot fence, as of the last table.
-    pub const fn fence(&self) -> &TableState {
+    pub(crate) const fn fence(&self) -> &TableState {
         &self.fence
     }
 
@@ -290,7 +290,7 @@ impl RouteState {
     }
 
     /// Switches to an elected master if it outranks the current one. Returns true if it does.
-    pub fn adopt(&mut self, elected: &Mastership) -> bool {
+    pub(crate) fn adopt(&mut self, elected: &Mastership) -> bool {
         let held = self.groups.get(&elected.group);
         let is_new = held.is_none_or(|held| elected.outranks(held.epoch));
         if is_new {
@@ -313,7 +313,7 @@ impl RouteState {
     }
 
     /// Sets the groups that sentinels currently monitor.
-    pub fn set_monitored(&mut self, groups: BTreeSet<u32>) {
+    pub(crate) fn set_monitored(&mut self, groups: BTreeSet<u32>) {
         self.last_monitored.clone_from(&groups);
         self.monitored = groups;
     }
@@ -330,29 +330,29 @@ impl RouteState {
     }
 
     /// Returns the current master of each group.
-    pub fn groups(&self) -> &BTreeMap<u32, Mastership> {
+    pub(crate) fn groups(&self) -> &BTreeMap<u32, Mastership> {
         &self.groups
     }
 
     /// Whether a slot was last filled by sentinels.
-    pub fn is_switched(&self) -> bool {
+    pub(crate) fn is_switched(&self) -> bool {
         !self.switched.is_empty()
     }
 
     /// Parks the requests of a group until [`RouteState::resume`]. Returns its slots.
-    pub fn stop(&mut self, group: u32, hold: Hold) -> Vec<u16> {
+    pub(crate) fn stop(&mut self, group: u32, hold: Hold) -> Vec<u16> {
         self.stopped.insert(group, hold);
         let of_group = |slot: &&api::Slot| groups_of(slot).contains(&group);
         self.slots.iter().filter(of_group).map(|it| it.id).collect()
     }
 
     /// Resumes the requests of a group. Returns true if they were parked.
-    pub fn resume(&mut self, group: u32) -> bool {
+    pub(crate) fn resume(&mut self, group: u32) -> bool {
         self.stopped.remove(&group).is_some()
     }
 
     /// The groups that have slots, each with its epoch and lease.
-    pub fn leases(&self) -> &BTreeMap<u32, (Epoch, Arc<WriteLease>)> {
+    pub(crate) fn leases(&self) -> &BTreeMap<u32, (Epoch, Arc<WriteLease>)> {
         &self.leases
     }
 
@@ -371,7 +371,7 @@ impl RouteState {
     }
 
     /// Builds the next table; `now` is in microseconds since the process started.
-    pub fn table(&mut self, now: u64) -> Table {
+    pub(crate) fn table(&mut self, now: u64) -> Table {
         self.version += 1;
         self.learn_addresses();
         self.renew_leases(now);

@@ -5,40 +5,40 @@ use codis_core::slot::SLOTS;
 /// Slots in one word.
 const BITS: usize = u64::BITS as usize;
 /// Words of a set.
-pub const WORDS: usize = SLOTS / BITS;
+pub(crate) const WORDS: usize = SLOTS / BITS;
 
 /// A set of slots, one bit each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SlotSet(pub [u64; WORDS]);
+pub(crate) struct SlotSet(pub [u64; WORDS]);
 
 impl SlotSet {
     /// Adds a slot. Out-of-range numbers are ignored.
-    pub fn insert(&mut self, slot: u16) {
+    pub(crate) fn insert(&mut self, slot: u16) {
         if let Some(word) = self.0.get_mut(usize::from(slot) / BITS) {
             *word |= 1 << (usize::from(slot) % BITS);
         }
     }
 
     /// Returns true if the slot is in the set.
-    pub fn contains(&self, slot: u16) -> bool {
+    pub(crate) fn contains(&self, slot: u16) -> bool {
         let word = self.0.get(usize::from(slot) / BITS);
         word.is_some_and(|word| word >> (usize::from(slot) % BITS) & 1 == 1)
     }
 
     /// Removes a slot.
-    pub fn remove(&mut self, slot: u16) {
+    pub(crate) fn remove(&mut self, slot: u16) {
         if let Some(word) = self.0.get_mut(usize::from(slot) / BITS) {
             *word &= !(1 << (usize::from(slot) % BITS));
         }
     }
 
     /// Whether any slot is in both sets.
-    pub fn overlaps(&self, other: &SlotSet) -> bool {
+    pub(crate) fn overlaps(&self, other: &SlotSet) -> bool {
         self.0.iter().zip(&other.0).any(|(a, b)| a & b != 0)
     }
 
     /// Whether no slot is in it.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
 }

@@ -35,7 +35,7 @@ pub enum Hold {
 
 impl Hold {
     /// Whether new requests wait.
-    pub const fn is_held(self) -> bool {
+    pub(crate) const fn is_held(self) -> bool {
         matches!(self, Hold::Held | Hold::Cut)
     }
 }
@@ -77,7 +77,7 @@ pub struct Route {
 
 impl Route {
     /// Returns whether the requests for a database are forwarded.
-    pub fn hold_for(&self, db: u16) -> Hold {
+    pub(crate) fn hold_for(&self, db: u16) -> Hold {
         if self.is_partly_held && !self.wire.is_locked_for(db) {
             Hold::Open
         } else {
@@ -185,21 +185,21 @@ impl Table {
     /// Returns the owner of a slot on the fast path: the slot is neither held nor migrating and, if
     /// `is_read`, has no replica to read from. On `None`, use [`Table::route`].
     #[inline]
-    pub fn direct(&self, slot: SlotId, is_read: bool) -> Option<BackendId> {
+    pub(crate) fn direct(&self, slot: SlotId, is_read: bool) -> Option<BackendId> {
         let found = self.direct[slot.index()];
         let is_direct = found != Direct::NONE && !(is_read && found.has_replicas());
         is_direct.then(|| found.master())
     }
 
     /// Returns the master that owns all of `slots`, if there is one.
-    pub fn common_master(&self, slots: &[SlotId]) -> Option<BackendId> {
+    pub(crate) fn common_master(&self, slots: &[SlotId]) -> Option<BackendId> {
         let mut masters = slots.iter().map(|slot| self.route(*slot).master);
         let first = masters.next()?;
         first.filter(|_| masters.all(|master| master == first))
     }
 
     /// The address of a backend.
-    pub fn address(&self, backend: BackendId) -> &Arc<str> {
+    pub(crate) fn address(&self, backend: BackendId) -> &Arc<str> {
         &self.addresses[backend.index()]
     }
 
@@ -213,28 +213,28 @@ impl Table {
     }
 
     /// Returns true if a slot refers to a backend.
-    pub fn is_referenced(&self, backend: BackendId) -> bool {
+    pub(crate) fn is_referenced(&self, backend: BackendId) -> bool {
         self.referenced.get(backend.index()) == Some(&true)
     }
 
     /// Returns true if a backend owns slots or is the source of a migration.
-    pub fn is_master(&self, backend: BackendId) -> bool {
+    pub(crate) fn is_master(&self, backend: BackendId) -> bool {
         self.masters.get(backend.index()).copied().unwrap_or(false)
     }
 
     /// Returns the lease that writes to a backend need, if any.
     #[inline]
-    pub fn lease(&self, backend: BackendId) -> Option<&WriteLease> {
+    pub(crate) fn lease(&self, backend: BackendId) -> Option<&WriteLease> {
         self.leases.get(backend.index())?.as_deref()
     }
 
     /// Whether any slot is held.
-    pub fn any_held(&self) -> bool {
+    pub(crate) fn any_held(&self) -> bool {
         self.routes.iter().any(|route| route.hold.is_held())
     }
 
     /// All slots in the form of the admin API.
-    pub fn wire(&self) -> Vec<api::Slot> {
+    pub(crate) fn wire(&self) -> Vec<api::Slot> {
         debug_assert_eq!(self.routes.len(), SLOTS);
         self.routes
             .iter()

@@ -60,28 +60,28 @@ impl WriteLease {
 
     /// Whether a client has written at this epoch.
     #[inline]
-    pub fn is_used(&self) -> bool {
+    pub(crate) fn is_used(&self) -> bool {
         self.is_used.load(Ordering::Relaxed)
     }
 
     /// Records that a client has written.
-    pub fn note_write(&self) {
+    pub(crate) fn note_write(&self) {
         self.is_used.store(true, Ordering::Relaxed);
     }
 
     /// Records that a connection to the master was lost.
-    pub fn note_loss(&self, now: u64) {
+    pub(crate) fn note_loss(&self, now: u64) {
         self.lost.fetch_max(now, Ordering::Relaxed);
     }
 
     /// Returns when a connection to the master was last lost, if ever.
-    pub fn lost(&self) -> Option<u64> {
+    pub(crate) fn lost(&self) -> Option<u64> {
         Some(self.lost.load(Ordering::Relaxed)).filter(|at| *at > 0)
     }
 
     /// Returns the in-sync set. Without leases no sentinel could change it, so none applies.
     #[inline]
-    pub fn in_sync(&self) -> Option<&Arc<InSyncSet>> {
+    pub(crate) fn in_sync(&self) -> Option<&Arc<InSyncSet>> {
         let set = self.in_sync.get();
         set.filter(|_| self.until.load(Ordering::Relaxed) != FREE)
     }
@@ -89,7 +89,7 @@ impl WriteLease {
     /// Returns true if the group's last lease had an in-sync set. Before the first lease the mode
     /// is unknown, and counts as `"sync"` unless the proxy `serves_alone`, without sentinels.
     #[inline]
-    pub fn was_sync(&self, serves_alone: bool) -> bool {
+    pub(crate) fn was_sync(&self, serves_alone: bool) -> bool {
         self.last_had_set().unwrap_or(!serves_alone)
     }
 
@@ -104,35 +104,35 @@ impl WriteLease {
     }
 
     /// Sets the in-sync set. Call this before [`Self::set`] permits writes.
-    pub fn set_in_sync(&self, set: &InSyncSet) {
+    pub(crate) fn set_in_sync(&self, set: &InSyncSet) {
         self.in_sync.get_or_init(|| Arc::new(set.clone()));
     }
 
     /// Returns true if the in-sync set has too few members to accept writes.
     #[inline]
-    pub fn is_short(&self) -> bool {
+    pub(crate) fn is_short(&self) -> bool {
         self.in_sync().is_some_and(|set| set.is_short())
     }
 
     /// Records that writes are waiting for the member at this index.
-    pub fn note_late(&self, index: usize) {
+    pub(crate) fn note_late(&self, index: usize) {
         self.late.fetch_or(1 << index, Ordering::Relaxed);
     }
 
     /// Returns one bit for each member that delays writes.
-    pub fn late(&self) -> u16 {
+    pub(crate) fn late(&self) -> u16 {
         self.late.load(Ordering::Relaxed)
     }
 
     /// Returns true if writes may be sent.
     #[inline]
-    pub fn lasts(&self, now: u64) -> bool {
+    pub(crate) fn lasts(&self, now: u64) -> bool {
         now < self.until.load(Ordering::Acquire)
     }
 
     /// Returns what the lease permits at `now`.
     #[inline]
-    pub fn state(&self, now: u64) -> Lease {
+    pub(crate) fn state(&self, now: u64) -> Lease {
         // In this order: the set is stored before the lease begins.
         match (self.lasts(now), self.in_sync()) {
             (true, None) => Lease::Held,
@@ -149,7 +149,7 @@ impl WriteLease {
     }
 
     /// Whether the group had another master less than `span` ago.
-    pub const fn is_new(&self, now: u64, span: u64) -> bool {
+    pub(crate) const fn is_new(&self, now: u64, span: u64) -> bool {
         self.is_next && now.saturating_sub(self.began) < span
     }
 
@@ -159,18 +159,18 @@ impl WriteLease {
     }
 
     /// Returns the time since the lease expired.
-    pub fn lacked(&self, now: u64) -> u64 {
+    pub(crate) fn lacked(&self, now: u64) -> u64 {
         let until = Some(self.until.load(Ordering::Acquire)).filter(|_| !self.is_short());
         now.saturating_sub(until.unwrap_or(0).max(self.began))
     }
 
     /// Returns true if a sentinel has refused the revision of the slot table.
-    pub fn is_outdated(&self) -> bool {
+    pub(crate) fn is_outdated(&self) -> bool {
         self.is_outdated.load(Ordering::Relaxed)
     }
 
     /// Sets what [`WriteLease::is_outdated`] returns.
-    pub fn set_outdated(&self, is_outdated: bool) {
+    pub(crate) fn set_outdated(&self, is_outdated: bool) {
         self.is_outdated.store(is_outdated, Ordering::Relaxed);
     }
 

@@ -48,7 +48,7 @@ const GONE: &str = "GONE";
 
 /// A predecessor that has sent its sockets and waits for this process to serve.
 #[derive(Debug)]
-pub struct Predecessor {
+pub(crate) struct Predecessor {
     stream: BufReader<UnixStream>,
     /// The predecessor's state.
     pub snapshot: Snapshot,
@@ -58,7 +58,7 @@ pub struct Predecessor {
 ///
 /// # Errors
 /// The setting is empty, or the process at that path cannot be taken over.
-pub async fn take(settings: &Settings) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
+pub(crate) async fn take(settings: &Settings) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
     let path = PathBuf::from(&settings.proxy_handover);
     ensure!(
         !path.as_os_str().is_empty(),
@@ -120,7 +120,7 @@ impl Predecessor {
     }
 
     /// Reports that this process serves clients, and waits until the predecessor stops accepting.
-    pub async fn dismiss(mut self) {
+    pub(crate) async fn dismiss(mut self) {
         let parting = spawn_blocking(move || {
             writeln!(self.stream.get_mut(), "{READY}")?;
             let mut line = String::new();
@@ -150,7 +150,7 @@ impl Proxy {
     ///
     /// # Errors
     /// The path cannot be listened on.
-    pub fn offer_handover(&self) -> anyhow::Result<()> {
+    pub(crate) fn offer_handover(&self) -> anyhow::Result<()> {
         let settings = self.control.settings();
         if settings.proxy_handover.is_empty() {
             return Ok(());

@@ -35,7 +35,7 @@ impl Inherited {
     ///
     /// # Errors
     /// A socket does not match the settings.
-    pub fn from_systemd(settings: &Settings) -> anyhow::Result<Option<Self>> {
+    pub(crate) fn from_systemd(settings: &Settings) -> anyhow::Result<Option<Self>> {
         let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
         let mut passed = ListenFd::from_env();
         let mut sockets = Vec::new();

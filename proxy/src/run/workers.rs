@@ -144,7 +144,7 @@ const WORKER: &str = "worker-";
 
 /// Aborts the process when a worker panics. The runtime would catch the panic and leave a
 /// connection unserved; a process that exits is restarted.
-pub fn abort_when_a_worker_panics(log: Option<telemetry::Handle>) {
+pub(crate) fn abort_when_a_worker_panics(log: Option<telemetry::Handle>) {
     let previous_hook = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         previous_hook(info);

@@ -72,7 +72,7 @@ impl HoldNow {
     }
 
     /// Returns the hold in microseconds.
-    pub fn micros(&self) -> u64 {
+    pub(crate) fn micros(&self) -> u64 {
         self.micros.load(Ordering::Relaxed)
     }
 
@@ -82,7 +82,7 @@ impl HoldNow {
     }
 
     /// Returns how long a server may be down before requests stop waiting, in microseconds.
-    pub fn hope_micros(&self) -> u64 {
+    pub(crate) fn hope_micros(&self) -> u64 {
         let hold = self.micros();
         (hold * HOPE_HOLDS).min(micros(HOPE_MAX).max(hold * 2))
     }

@@ -8,7 +8,7 @@ use super::Settings;
 use crate::control::report;
 
 /// The error for a `proxy_write_ack_timeout` that is too long.
-pub const ACKS_TOO_LATE: &str =
+pub(crate) const ACKS_TOO_LATE: &str =
     "expected less than backend_recv_timeout, which closes the connection";
 
 /// Keys of Codis 3.0 that were renamed, with their current names.

@@ -92,7 +92,7 @@ impl Settings {
     ///
     /// # Errors
     /// A setting is missing, a file is unusable, or a certificate is not valid now.
-    pub fn check_tls(&self) -> anyhow::Result<()> {
+    pub(crate) fn check_tls(&self) -> anyhow::Result<()> {
         self.tls.check(Role::Server)?;
         if !self.proxy_tls.addr.is_empty() {
             let loaded = Tls::load(self.client_port_files(), true);

@@ -111,7 +111,7 @@ fn flags_choose_the_parts_of_statistics() {
 /// Four spaces, escaped markup, one content type; errors are status 800 with cause and stack.
 #[codis_bed::test]
 fn answers_and_errors_have_the_form_of_codis() {
-    let fixture = Fixture::start(codis_proxy::settings::Settings {
+    let fixture = Fixture::start(codis_proxy::Settings {
         proxy_datacenter: "<a&b>".to_owned(),
         ..settings()
     });
@@ -192,7 +192,7 @@ fn a_wrong_secret_opens_nothing() {
 /// What anybody may read holds no password.
 #[codis_bed::test]
 fn passwords_never_appear() {
-    let fixture = Fixture::start(codis_proxy::settings::Settings {
+    let fixture = Fixture::start(codis_proxy::Settings {
         product_auth: "product-secret".to_owned(),
         session_auth: "session-secret".to_owned(),
         jodis_auth: "user:jodis-secret".to_owned(),

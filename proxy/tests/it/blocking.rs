@@ -6,7 +6,7 @@ use std::time::Duration;
 use codis_bed::process::{Signal, peer};
 use codis_bed::relay::Mode;
 use codis_core::units::TimeSpan;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{
     Client, Fixture, ONE_GROUP, Server, TWO_GROUPS, Text, behind_relay, free_port, key_on, patient,
@@ -15,13 +15,13 @@ use super::harness::{
 use super::locks::metric;
 use super::write_acks::{MISSING, acked, group, quiet};
 
-pub fn blocked_in(fixture: &Fixture, count: u64) {
+pub(crate) fn blocked_in(fixture: &Fixture, count: u64) {
     wait_for("blocked clients", || {
         metric(fixture, "blocked_clients") == count
     });
 }
 
-pub fn send(fixture: &Fixture, line: &str) -> Client {
+pub(crate) fn send(fixture: &Fixture, line: &str) -> Client {
     let mut client = fixture.client();
     client.send(&line.split(' ').collect::<Vec<_>>());
     client

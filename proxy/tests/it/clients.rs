@@ -11,12 +11,12 @@ use std::process::{Command, Stdio};
 
 use codis_bed::need;
 use codis_bed::process::fetched;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Fixture, Server, free_port, settings};
 
 /// Where `scripts/clients` puts the libraries.
-pub fn libraries() -> PathBuf {
+pub(crate) fn libraries() -> PathBuf {
     let libraries = fetched("clients");
     need::file(libraries.join("ready"));
     libraries.canonicalize().unwrap()

@@ -224,7 +224,7 @@ fn keys_on_several_servers_are_refused_and_never_half_served() {
 fn the_behaviour_of_the_original_can_be_kept() {
     let servers = TWO_GROUPS.masters();
     let mut with = settings();
-    with.proxy_cross_slot = codis_proxy::settings::CrossSlots::First;
+    with.proxy_cross_slot = codis_proxy::CrossSlots::First;
     let fixture = Fixture::online(with, &[&servers[0], &servers[1]]);
     let mut client = fixture.client();
     let (a, b) = (key_on(0, 2, 0), key_on(1, 2, 0));

@@ -5,7 +5,7 @@
 //! their published sources; that of Jedis 5 is what its users report, and version numbers are
 //! examples.
 
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Fixture, ONE_GROUP, settings};
 

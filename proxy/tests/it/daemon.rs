@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::harness::{Client, Text, free_port, wait_for};
 
 /// A directory with settings, in which proxies are started one after the other.
-pub struct Place {
+pub(crate) struct Place {
     pub dir: TempDir,
     pub addr: String,
     pub admin: String,
@@ -22,7 +22,7 @@ pub struct Place {
 
 impl Place {
     /// Settings on free ports, with `more` lines.
-    pub fn new(more: &str) -> Self {
+    pub(crate) fn new(more: &str) -> Self {
         let place = Self {
             dir: tempfile::tempdir().unwrap(),
             addr: format!("127.0.0.1:{}", free_port()),
@@ -32,7 +32,7 @@ impl Place {
         place
     }
 
-    pub fn write_settings(&self, more: &str) {
+    pub(crate) fn write_settings(&self, more: &str) {
         self.spec().lines(more).plan().unwrap();
     }
 
@@ -41,17 +41,17 @@ impl Place {
         Spec::proxy(program, self.dir.path(), "t", &self.addr, &self.admin)
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    pub fn write_slots(&self, slots: &[Slot]) {
+    pub(crate) fn write_slots(&self, slots: &[Slot]) {
         let text = serde_json::to_vec(slots).unwrap();
         std::fs::write(self.path("slots.json"), text).unwrap();
     }
 
     /// The command that starts a proxy here.
-    pub fn command(&self, args: &[&str]) -> Command {
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = self.spec().args(args).command();
         if !args.iter().any(|arg| arg.starts_with("--ncpu")) {
             command.arg("--ncpu=2");
@@ -59,20 +59,20 @@ impl Place {
         command
     }
 
-    pub fn start(&self, args: &[&str]) -> Daemon {
+    pub(crate) fn start(&self, args: &[&str]) -> Daemon {
         Daemon::of(self.command(args), &self.path("err.log"))
     }
 
     /// The output of the processes of this place.
-    pub fn said(&self) -> String {
+    pub(crate) fn said(&self) -> String {
         std::fs::read_to_string(self.path("err.log")).unwrap_or_default()
     }
 
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         Client::connect(&self.addr)
     }
 
-    pub fn is_served(&self) -> bool {
+    pub(crate) fn is_served(&self) -> bool {
         std::net::TcpStream::connect(&self.addr).is_ok() && {
             let mut client = self.client();
             client.stream.write_all(b"PING\r\n").is_ok()
@@ -82,12 +82,12 @@ impl Place {
         }
     }
 
-    pub fn wait_served(&self) {
+    pub(crate) fn wait_served(&self) {
         wait_for("the proxy serves", || self.is_served());
     }
 
     /// The status of an admin route, or 0 without a reply.
-    pub fn status(&self, path: &str) -> u16 {
+    pub(crate) fn status(&self, path: &str) -> u16 {
         let ask = || {
             let mut stream = std::net::TcpStream::connect(&self.admin)?;
             stream.set_read_timeout(Some(Duration::from_secs(5)))?;
@@ -103,7 +103,7 @@ impl Place {
     }
 
     /// Does as a dashboard would: fills, starts, names sentinels.
-    pub fn bring_online(&self, slots: &[Slot], sentinels: &[String]) {
+    pub(crate) fn bring_online(&self, slots: &[Slot], sentinels: &[String]) {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let http = http::Client::new(Duration::from_secs(1), Duration::from_secs(20));
         wait_for("the admin API answers", || {
@@ -130,34 +130,34 @@ impl Place {
 }
 
 /// A proxy process, killed when dropped.
-pub struct Daemon(pub Process);
+pub(crate) struct Daemon(pub Process);
 
 impl Daemon {
-    pub fn of(command: Command, log: &Path) -> Self {
+    pub(crate) fn of(command: Command, log: &Path) -> Self {
         Self(Process::start(command, log))
     }
 
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         self.0.signal(signal);
     }
 
     /// Waits for the exit code.
-    pub fn wait(&mut self) -> Option<i32> {
+    pub(crate) fn wait(&mut self) -> Option<i32> {
         wait_for("the process ends", || !self.is_running());
         self.0.wait().code()
     }
 
-    pub fn is_running(&mut self) -> bool {
+    pub(crate) fn is_running(&mut self) -> bool {
         self.0.status().is_none()
     }
 
     /// Memory that the process has in use now.
-    pub fn resident_mib(&self) -> u64 {
+    pub(crate) fn resident_mib(&self) -> u64 {
         self.status_mib("VmRSS:")
     }
 
     /// The most memory that the process has had in use.
-    pub fn peak_mib(&self) -> u64 {
+    pub(crate) fn peak_mib(&self) -> u64 {
         self.status_mib("VmHWM:")
     }
 

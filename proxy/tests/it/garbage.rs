@@ -114,7 +114,7 @@ fn random_bytes_of_clients_hurt_nobody_else() {
 }
 
 /// Changes a few bytes, or takes some out, or puts some in.
-pub fn damage(bytes: &mut Vec<u8>, rng: &mut SplitMix64) {
+pub(crate) fn damage(bytes: &mut Vec<u8>, rng: &mut SplitMix64) {
     const TOKENS: &[&[u8]] = &[
         b"\r\n",
         b"*",

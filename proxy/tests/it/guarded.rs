@@ -1,7 +1,7 @@
 //! Sentinels that ask for a password, and proxies that have it or not.
 
 use codis_core::model;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Client, Fixture, Server, settings, wait_for};
 use super::http::get;

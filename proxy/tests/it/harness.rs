@@ -11,21 +11,21 @@ use codis_core::mastership::Mastership;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_core::units::TimeSpan;
 use codis_core::xauth;
-use codis_proxy::run::{Options, Proxy};
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
+use codis_proxy::{Options, Proxy};
 use codis_runtime::http;
 use codis_runtime::shutdown::Shutdown;
 
-pub use codis_bed::plain::{Client, SOON, Server, Text, free_port, wait_for};
+pub(crate) use codis_bed::plain::{Client, SOON, Server, Text, free_port, wait_for};
 
 /// The standard products that tests share, by their number of groups. The module of such a test
 /// belongs in the list `shared` of `scripts/test-plan.toml`.
-pub static ONE_GROUP: Shared<1> = Shared::new();
-pub static TWO_GROUPS: Shared<2> = Shared::new();
-pub static THREE_GROUPS: Shared<3> = Shared::new();
+pub(crate) static ONE_GROUP: Shared<1> = Shared::new();
+pub(crate) static TWO_GROUPS: Shared<2> = Shared::new();
+pub(crate) static THREE_GROUPS: Shared<3> = Shared::new();
 
 /// Settings for a test: own ports, few databases, quick deadlines.
-pub fn settings() -> Settings {
+pub(crate) fn settings() -> Settings {
     Settings {
         proxy_addr: "127.0.0.1:0".to_owned(),
         admin_addr: "127.0.0.1:0".to_owned(),
@@ -35,7 +35,7 @@ pub fn settings() -> Settings {
 
 /// Settings for tests that act while requests are held: neither the hold nor a fill times out
 /// meanwhile, even on a busy machine.
-pub fn patient() -> Settings {
+pub(crate) fn patient() -> Settings {
     Settings {
         ha_hold: TimeSpan::from_secs(15).into(),
         ..settings()
@@ -43,7 +43,7 @@ pub fn patient() -> Settings {
 }
 
 /// Settings with the longest hold. A fill that waits for half of it fails at the test's client.
-pub fn longest_hold() -> Settings {
+pub(crate) fn longest_hold() -> Settings {
     Settings {
         ha_hold: TimeSpan::from_secs(60).into(),
         ..settings()
@@ -51,7 +51,7 @@ pub fn longest_hold() -> Settings {
 }
 
 /// A proxy with two workers, and the runtime that its control side lives in.
-pub struct Fixture {
+pub(crate) struct Fixture {
     pub runtime: tokio::runtime::Runtime,
     pub http: http::Client,
     proxy: Option<Proxy>,
@@ -62,11 +62,11 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    pub fn start(settings: Settings) -> Self {
+    pub(crate) fn start(settings: Settings) -> Self {
         Self::with_workers(settings, 2)
     }
 
-    pub fn with_workers(settings: Settings, workers: usize) -> Self {
+    pub(crate) fn with_workers(settings: Settings, workers: usize) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -93,7 +93,7 @@ impl Fixture {
 
     /// A proxy that is online with all slots spread over `servers`, server n in group n + 1.
     /// If they are the masters of a shared product, it is a proxy of that product.
-    pub fn online(settings: Settings, servers: &[&Server]) -> Self {
+    pub(crate) fn online(settings: Settings, servers: &[&Server]) -> Self {
         let Some(product) = servers[0].product() else {
             return Self::serving(settings, &spread(servers, 0));
         };
@@ -104,22 +104,22 @@ impl Fixture {
     }
 
     /// A proxy that is online with these slots.
-    pub fn serving(settings: Settings, slots: &[Slot]) -> Self {
+    pub(crate) fn serving(settings: Settings, slots: &[Slot]) -> Self {
         let fixture = Self::start(settings);
         fixture.fill(slots).unwrap();
         fixture.put("start").unwrap();
         fixture
     }
 
-    pub fn proxy(&self) -> &Proxy {
+    pub(crate) fn proxy(&self) -> &Proxy {
         self.proxy.as_ref().unwrap()
     }
 
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         Client::connect(&self.proxy().addr.to_string())
     }
 
-    pub fn xauth(&self) -> String {
+    pub(crate) fn xauth(&self) -> String {
         let token = &self.proxy().control.model.token;
         xauth::proxy(
             &self.settings.product_name,
@@ -128,16 +128,16 @@ impl Fixture {
         )
     }
 
-    pub fn admin(&self) -> String {
+    pub(crate) fn admin(&self) -> String {
         self.proxy().admin_addr.to_string()
     }
 
-    pub fn put(&self, what: &str) -> Result<serde_json::Value, http::ClientError> {
+    pub(crate) fn put(&self, what: &str) -> Result<serde_json::Value, http::ClientError> {
         let path = format!("/api/proxy/{what}/{}", self.xauth());
         self.runtime.block_on(self.http.put(&self.admin(), &path))
     }
 
-    pub fn put_body<B: serde::Serialize>(&self, what: &str, body: &B) -> Result<(), String> {
+    pub(crate) fn put_body<B: serde::Serialize>(&self, what: &str, body: &B) -> Result<(), String> {
         let path = format!("/api/proxy/{what}/{}", self.xauth());
         let admin = self.admin();
         let asked = self
@@ -147,17 +147,17 @@ impl Fixture {
         answer.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    pub fn fill(&self, slots: &[Slot]) -> Result<(), String> {
+    pub(crate) fn fill(&self, slots: &[Slot]) -> Result<(), String> {
         self.put_body("fillslots", &slots)
     }
 
-    pub fn stats(&self) -> ProxyStats {
+    pub(crate) fn stats(&self) -> ProxyStats {
         self.runtime
             .block_on(self.http.get(&self.admin(), "/proxy/stats"))
             .unwrap()
     }
 
-    pub fn slot_table(&self) -> Vec<Slot> {
+    pub(crate) fn slot_table(&self) -> Vec<Slot> {
         self.runtime
             .block_on(self.http.get(&self.admin(), "/proxy/slots"))
             .unwrap()
@@ -177,7 +177,7 @@ impl Drop for Fixture {
 }
 
 /// All slots over `servers`, slot s to server s mod n of group s mod n + 1, at an epoch.
-pub fn spread(servers: &[&Server], epoch: u64) -> Vec<Slot> {
+pub(crate) fn spread(servers: &[&Server], epoch: u64) -> Vec<Slot> {
     (0..SLOTS as u16)
         .map(|id| {
             let n = usize::from(id) % servers.len();
@@ -186,7 +186,7 @@ pub fn spread(servers: &[&Server], epoch: u64) -> Vec<Slot> {
         .collect()
 }
 
-pub fn slot(id: u16, group: u32, addr: &str, epoch: u64) -> Slot {
+pub(crate) fn slot(id: u16, group: u32, addr: &str, epoch: u64) -> Slot {
     Slot {
         id,
         backend_addr: addr.to_owned(),
@@ -197,7 +197,7 @@ pub fn slot(id: u16, group: u32, addr: &str, epoch: u64) -> Slot {
 }
 
 /// What sentinels say after a failover.
-pub fn elected(group: u32, epoch: u64, master: &str) -> Mastership {
+pub(crate) fn elected(group: u32, epoch: u64, master: &str) -> Mastership {
     Mastership {
         group,
         epoch: Epoch(epoch),
@@ -208,7 +208,7 @@ pub fn elected(group: u32, epoch: u64, master: &str) -> Mastership {
 }
 
 /// The n-th key of a family whose slot goes to server `index` of `of`.
-pub fn key_on(index: usize, of: usize, n: usize) -> String {
+pub(crate) fn key_on(index: usize, of: usize, n: usize) -> String {
     (0..)
         .map(|i| format!("k:{i}"))
         .filter(|key| usize::from(SlotId::of_key(key.as_bytes()).get()) % of == index)
@@ -218,7 +218,7 @@ pub fn key_on(index: usize, of: usize, n: usize) -> String {
 
 impl Fixture {
     /// Fills the slot of `key` with a server, as group `group`.
-    pub fn route(&self, key: &str, group: u32, server: &Server, epoch: u64, locked: bool) {
+    pub(crate) fn route(&self, key: &str, group: u32, server: &Server, epoch: u64, locked: bool) {
         let id = SlotId::of_key(key.as_bytes()).get();
         let slot = slot(id, group, &server.addr(), epoch);
         self.fill(&[Slot { locked, ..slot }]).unwrap();
@@ -226,13 +226,13 @@ impl Fixture {
 }
 
 /// Sends the lines as one pipeline, and returns the text of each reply.
-pub fn pipeline(client: &mut Client, lines: &[&str]) -> Vec<String> {
+pub(crate) fn pipeline(client: &mut Client, lines: &[&str]) -> Vec<String> {
     client.send_raw((lines.join("\r\n") + "\r\n").as_bytes());
     lines.iter().map(|_| client.read().text()).collect()
 }
 
 /// Starts a proxy that reaches `server` through a relay.
-pub fn behind_relay(settings: Settings, server: &Server) -> (Fixture, Relay) {
+pub(crate) fn behind_relay(settings: Settings, server: &Server) -> (Fixture, Relay) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let relay = Relay::over(listener, &server.addr());
     let slots: Vec<_> = (0..1024).map(|id| slot(id, 1, &relay.addr, 0)).collect();

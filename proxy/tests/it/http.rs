@@ -7,23 +7,23 @@ use std::process::{Command, Stdio};
 use super::harness::{Fixture, SOON};
 
 /// One answer.
-pub struct Answer {
+pub(crate) struct Answer {
     pub status: u16,
     pub head: String,
     pub body: Vec<u8>,
 }
 
 impl Answer {
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8(self.body.clone()).unwrap()
     }
 
-    pub fn json(&self) -> serde_json::Value {
+    pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap()
     }
 
     /// The value of a header, by its name in lower case.
-    pub fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let lines = self.head.lines().filter_map(|line| line.split_once(": "));
         let mut found = lines.filter(|(key, _)| key.eq_ignore_ascii_case(name));
         found.next().map(|(_, value)| value)
@@ -31,7 +31,7 @@ impl Answer {
 }
 
 /// Sends a request on a connection of its own. `more` are header lines, each with its line end.
-pub fn ask(addr: &str, method: &str, path: &str, more: &str, body: &[u8]) -> Answer {
+pub(crate) fn ask(addr: &str, method: &str, path: &str, more: &str, body: &[u8]) -> Answer {
     let mut stream = TcpStream::connect(addr).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();
     let head = format!(
@@ -52,16 +52,16 @@ pub fn ask(addr: &str, method: &str, path: &str, more: &str, body: &[u8]) -> Ans
     }
 }
 
-pub fn get(fixture: &Fixture, path: &str) -> Answer {
+pub(crate) fn get(fixture: &Fixture, path: &str) -> Answer {
     ask(&fixture.admin(), "GET", path, "", b"")
 }
 
-pub fn put(fixture: &Fixture, path: &str, body: &[u8]) -> Answer {
+pub(crate) fn put(fixture: &Fixture, path: &str, body: &[u8]) -> Answer {
     ask(&fixture.admin(), "PUT", path, "", body)
 }
 
 /// Undoes gzip with the tool that every host has.
-pub fn gunzip(packed: &[u8]) -> Vec<u8> {
+pub(crate) fn gunzip(packed: &[u8]) -> Vec<u8> {
     let mut child = Command::new("gzip")
         .arg("-dc")
         .stdin(Stdio::piped())

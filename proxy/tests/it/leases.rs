@@ -13,12 +13,12 @@ use super::sentinels::Sentinel;
 const NAME: &str = "codis-demo-1";
 
 /// Three sentinels that know each other and `replicas` of the master.
-pub fn sentinels(master: &Server, replicas: usize) -> Vec<Sentinel> {
+pub(crate) fn sentinels(master: &Server, replicas: usize) -> Vec<Sentinel> {
     sentinels_with(master, replicas, LEASE)
 }
 
 /// The same with the product's default lease, for tests that wait until a lease ends.
-pub fn sentinels_with_short_lease(master: &Server) -> Vec<Sentinel> {
+pub(crate) fn sentinels_with_short_lease(master: &Server) -> Vec<Sentinel> {
     sentinels_with(master, 0, Duration::from_millis(500))
 }
 
@@ -39,7 +39,7 @@ fn sentinels_with(master: &Server, replicas: usize, lease: Duration) -> Vec<Sent
     sentinels
 }
 
-pub fn follow(fixture: &Fixture, sentinels: &[Sentinel], lease: &str) {
+pub(crate) fn follow(fixture: &Fixture, sentinels: &[Sentinel], lease: &str) {
     let body = model::Sentinel {
         servers: sentinels.iter().map(Sentinel::addr).collect(),
         out_of_sync: false,

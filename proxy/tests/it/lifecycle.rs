@@ -53,12 +53,12 @@ fn ask_once(addr: &str) -> Result<(), String> {
 }
 
 /// Runs `restarts` while clients connect, and shows that none was refused, reset or left alone.
-pub fn without_a_refused_client(addr: &str, restarts: impl FnOnce(&dyn Fn())) {
+pub(crate) fn without_a_refused_client(addr: &str, restarts: impl FnOnce(&dyn Fn())) {
     without_a_failure(|| ask_once(addr), restarts);
 }
 
 /// The same for clients that repeat `ask`.
-pub fn without_a_failure(
+pub(crate) fn without_a_failure(
     ask: impl Fn() -> Result<(), String> + Sync,
     restarts: impl FnOnce(&dyn Fn()),
 ) {
@@ -137,7 +137,7 @@ fn a_successor_that_fails_leaves_everything_as_it_was() {
 
 /// Starts a proxy as systemd does: with `sockets` as descriptors from 3 on. The third one
 /// belongs to the TLS unit, and the fourth to that of the Sentinel port.
-pub fn activated(place: &Place, sockets: &[&std::net::TcpListener], notify: &str) -> Daemon {
+pub(crate) fn activated(place: &Place, sockets: &[&std::net::TcpListener], notify: &str) -> Daemon {
     let mut script = String::new();
     for (n, socket) in sockets.iter().enumerate() {
         rustix::io::fcntl_setfd(socket.as_fd(), rustix::io::FdFlags::empty()).unwrap();

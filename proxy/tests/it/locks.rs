@@ -24,7 +24,7 @@ fn half(all: &[Slot], index: u16) -> Vec<Slot> {
     all.iter().filter(own).cloned().collect()
 }
 
-pub fn metric(fixture: &Fixture, name: &str) -> u64 {
+pub(crate) fn metric(fixture: &Fixture, name: &str) -> u64 {
     let mut stream = std::net::TcpStream::connect(fixture.admin()).unwrap();
     let ask = b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     stream.write_all(ask).unwrap();

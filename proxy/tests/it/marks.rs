@@ -2,7 +2,7 @@
 
 use codis_bed::condition::{Condition, Entered};
 use codis_bed::process::{Signal, peer};
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Client, Fixture, Server, Text, free_port, patient, wait_for};
 use super::leases::follow;
@@ -17,7 +17,7 @@ fn in_sync(master: &Server, replica: &Server) -> (Fixture, Vec<Sentinel>) {
     in_sync_with(patient(), master, replica)
 }
 
-pub fn in_sync_with(
+pub(crate) fn in_sync_with(
     settings: Settings,
     master: &Server,
     replica: &Server,

@@ -8,7 +8,7 @@ use super::http::get;
 use codis_bed::process::Signal;
 
 /// The samples of a scrape, by name and labels.
-pub fn scrape(fixture: &Fixture) -> BTreeMap<String, f64> {
+pub(crate) fn scrape(fixture: &Fixture) -> BTreeMap<String, f64> {
     let text = get(fixture, "/metrics").text();
     assert!(text.ends_with("# EOF\n"), "{text}");
     let lines = text.lines().filter(|line| !line.starts_with('#'));

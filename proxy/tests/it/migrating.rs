@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use codis_core::api::Slot;
 use codis_core::slot::SlotId;
 use codis_core::units::{ByteSize, TimeSpan};
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Client, Fixture, Server, Text, settings, slot, wait_for};
 use codis_bed::double::Double;
 
 /// The slot of all keys with the tag `{t}`.
-pub fn tagged() -> u16 {
+pub(crate) fn tagged() -> u16 {
     SlotId::of_key(b"{t}").get()
 }
 
 /// Two servers, and the slot of `{t}` on its way from the first (group 1) to the second (group 2).
-pub struct Migration {
+pub(crate) struct Migration {
     pub old: Double,
     pub new: Double,
     pub old_data: Server,
@@ -26,7 +26,7 @@ pub struct Migration {
 }
 
 impl Migration {
-    pub fn begin(method: u8, with: Settings) -> Self {
+    pub(crate) fn begin(method: u8, with: Settings) -> Self {
         let (old_data, new_data) = (Server::start(&[]), Server::start(&[]));
         let (old, new) = (Double::before(&old_data), Double::before(&new_data));
         let all: Vec<Slot> = (0..1024).map(|id| slot(id, 1, &old.addr, 0)).collect();
@@ -46,12 +46,12 @@ impl Migration {
         Self::begin(0, settings())
     }
 
-    pub fn semi_async() -> Self {
+    pub(crate) fn semi_async() -> Self {
         Self::begin(1, settings())
     }
 
     /// The slot as it is pushed while it migrates.
-    pub fn form(&self, method: u8) -> Slot {
+    pub(crate) fn form(&self, method: u8) -> Slot {
         Slot {
             migrate_from: self.old.addr.clone(),
             migrate_from_group_id: 1,
@@ -60,15 +60,15 @@ impl Migration {
         }
     }
 
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.fixture.client()
     }
 
-    pub fn at_old(&self, args: &[&str]) -> String {
+    pub(crate) fn at_old(&self, args: &[&str]) -> String {
         self.old_data.run(args).text()
     }
 
-    pub fn at_new(&self, args: &[&str]) -> String {
+    pub(crate) fn at_new(&self, args: &[&str]) -> String {
         self.new_data.run(args).text()
     }
 }

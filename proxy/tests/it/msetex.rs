@@ -1,7 +1,7 @@
 //! `MSETEX` with keys on several groups.
 
 use codis_bed::process::peer;
-use codis_proxy::settings::{Multi, Settings};
+use codis_proxy::{Multi, Settings};
 
 use super::harness::{Fixture, Server, Text, free_port, key_on, patient, pipeline};
 

@@ -6,7 +6,7 @@
 //!
 //! `CODIS_TEST_SEEDS=1-500` runs more seeds, and `CODIS_TEST_SEEDS=7` one of them.
 
-pub mod requests;
+pub(crate) mod requests;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use codis_core::command;
 use codis_core::resp::Value;
 use codis_core::rng::SplitMix64;
 use codis_core::slot::SlotId;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Client, Fixture, Server, Text, free_port, key_on, patient, pipeline};
 use requests::{ENDINGS, OWNERS};

@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 
 use codis_bed::process::Signal;
 use codis_core::api::Slot;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::daemon::Place;
 use super::harness::{Client, Fixture, Server, free_port, key_on, settings, spread, wait_for};

@@ -16,19 +16,19 @@ fn run(args: &[&str]) -> Output {
 }
 
 /// A proxy as a process of its own that serves these slots.
-pub struct Process {
+pub(crate) struct Process {
     daemon: Daemon,
     pub addr: String,
     place: Place,
 }
 
 impl Process {
-    pub fn start(slots: &[codis_core::api::Slot]) -> Self {
+    pub(crate) fn start(slots: &[codis_core::api::Slot]) -> Self {
         Self::start_with(slots, "")
     }
 
     /// With more lines for its `proxy.toml`.
-    pub fn start_with(slots: &[codis_core::api::Slot], more: &str) -> Self {
+    pub(crate) fn start_with(slots: &[codis_core::api::Slot], more: &str) -> Self {
         let place = Place::new(more);
         place.write_slots(slots);
         let daemon = place.start(&[
@@ -46,11 +46,11 @@ impl Process {
         }
     }
 
-    pub fn resident_mib(&self) -> u64 {
+    pub(crate) fn resident_mib(&self) -> u64 {
         self.daemon.resident_mib()
     }
 
-    pub fn peak_mib(&self) -> u64 {
+    pub(crate) fn peak_mib(&self) -> u64 {
         self.daemon.peak_mib()
     }
 }

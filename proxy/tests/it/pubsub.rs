@@ -11,7 +11,7 @@ use super::harness::{
 };
 use super::locks::metric;
 
-pub fn subscriber(fixture: &Fixture, request: &str) -> Client {
+pub(crate) fn subscriber(fixture: &Fixture, request: &str) -> Client {
     let mut client = fixture.client();
     let words: Vec<&str> = request.split(' ').collect();
     client.send(&words);
@@ -23,7 +23,7 @@ pub fn subscriber(fixture: &Fixture, request: &str) -> Client {
 }
 
 /// Returns the messages that have been published for a subscriber in RESP2.
-pub fn messages(client: &mut Client) -> Vec<String> {
+pub(crate) fn messages(client: &mut Client) -> Vec<String> {
     client.send(&["PING"]);
     let all = std::iter::repeat_with(|| client.read().text());
     all.take_while(|text| text != "pong ").collect()

@@ -3,7 +3,7 @@
 use codis_bed::process::Signal;
 use codis_bed::relay::Mode;
 use codis_core::units::TimeSpan;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::blocking::send;
 use super::harness::{

@@ -6,7 +6,7 @@
 use codis_core::api::Slot;
 use codis_core::slot::SlotId;
 use codis_core::units::TimeSpan;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Client, Fixture, Server, Text, settings, slot, spread, wait_for};
 use codis_bed::double::Double;

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use codis_core::units::TimeSpan;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Fixture, SOON, Server, settings, wait_for};
 
@@ -97,7 +97,7 @@ impl Listener {
 }
 
 /// The head and the body of a request.
-pub fn request(stream: &mut impl Read) -> Option<(String, String)> {
+pub(crate) fn request(stream: &mut impl Read) -> Option<(String, String)> {
     let mut all = Vec::new();
     let mut chunk = [0; 4096];
     loop {

@@ -46,7 +46,7 @@ const BOTH: &[(&str, &str, &str)] = &[
 #[codis_bed::test]
 fn two_sessions_get_the_same_in_their_own_protocols() {
     let server = Server::start(&["--requirepass", "inner"]);
-    let with = codis_proxy::settings::Settings {
+    let with = codis_proxy::Settings {
         product_auth: "inner".to_owned(),
         ..settings()
     };

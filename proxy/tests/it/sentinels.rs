@@ -11,24 +11,24 @@ use codis_core::resp::Value;
 use super::harness::{Fixture, Server, Text, free_port, settings, slot, wait_for};
 
 /// A sentinel, by default a stock one.
-pub struct Sentinel {
+pub(crate) struct Sentinel {
     pub port: u16,
     process: Process,
     _dir: tempfile::TempDir,
 }
 
 impl Sentinel {
-    pub fn start(name: &str, master: &Server) -> Self {
+    pub(crate) fn start(name: &str, master: &Server) -> Self {
         Self::start_with(name, master, "")
     }
 
     /// With more lines in its file.
-    pub fn start_with(name: &str, master: &Server, more: &str) -> Self {
+    pub(crate) fn start_with(name: &str, master: &Server, more: &str) -> Self {
         Self::run("redis-sentinel".into(), name, master, more)
     }
 
     /// The same, one of ours.
-    pub fn start_ours(name: &str, master: &Server, more: &str) -> Self {
+    pub(crate) fn start_ours(name: &str, master: &Server, more: &str) -> Self {
         Self::run(neighbour("codis-sentinel"), name, master, more)
     }
 
@@ -46,11 +46,11 @@ impl Sentinel {
         }
     }
 
-    pub fn addr(&self) -> String {
+    pub(crate) fn addr(&self) -> String {
         local(self.port).to_string()
     }
 
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         self.process.signal(signal);
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use codis_bed::process::Process;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{free_port, wait_for};
 

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use codis_bed::process::Signal;
 use codis_core::resp::Value;
 use codis_core::units::TimeSpan;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Client, Fixture, Server, Text, key_on, settings, wait_for};
 

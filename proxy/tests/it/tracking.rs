@@ -7,7 +7,7 @@ use codis_core::api::Slot;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use codis_core::units::ByteSize;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{
     Client, Fixture, Server, Text, elected, key_on, patient, slot, spread, wait_for,

@@ -8,7 +8,7 @@ use codis_bed::relay::{Mode, Relay};
 use codis_core::api::Slot;
 use codis_core::slot::SlotId;
 use codis_core::xauth;
-use codis_proxy::settings::{Multi, Settings};
+use codis_proxy::{Multi, Settings};
 
 use super::daemon::{Daemon, Place};
 use super::harness::{

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use codis_bed::process::Signal;
 use codis_core::units::ByteSize;
-use codis_proxy::data::stats::metrics::LinkMetrics;
-use codis_proxy::settings::Settings;
+use codis_proxy::LinkMetrics;
+use codis_proxy::Settings;
 use socket2::{SockFilter, SockRef};
 
 use crate::harness::{Client, Fixture, Server, Text, key_on, patient, slot, spread, wait_for};

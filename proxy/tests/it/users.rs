@@ -6,7 +6,7 @@ mod reload;
 mod rules;
 mod visibility;
 
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 use tempfile::TempDir;
 
 use super::harness::{Client, Fixture, Server, Text, settings, spread};

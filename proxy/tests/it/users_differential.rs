@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use codis_bed::seeds::seeds;
 use codis_core::resp::Value;
 use codis_core::rng::SplitMix64;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Client, Fixture, Server, Text, patient};
 use requests::Requests;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use codis_bed::process::Signal;
 use codis_core::units::TimeSpan;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{Fixture, Text, wait_for};
 use super::http::put;

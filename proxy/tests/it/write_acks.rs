@@ -6,7 +6,7 @@ use codis_bed::load::Clients;
 use codis_bed::process::Signal;
 use codis_bed::relay::{Mode, Relay};
 use codis_core::units::TimeSpan;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use super::harness::{
     Client, Fixture, Server, Text, key_on, patient, settings, slot, spread, wait_for,
@@ -14,14 +14,14 @@ use super::harness::{
 use super::http::get;
 use super::migrating::Migration;
 
-pub const MISSING: &str = "-NOREPLICAS the master has executed the write, but fewer than ";
+pub(crate) const MISSING: &str = "-NOREPLICAS the master has executed the write, but fewer than ";
 const UNKNOWN: &str =
     "-ERR handle response, backend conn failure, outcome of the write is unknown: ";
 /// Long enough for a replica that is well, on a busy machine.
-pub const LONG: i64 = 20_000;
+pub(crate) const LONG: i64 = 20_000;
 
 /// Writes need `replicas`, within so many milliseconds.
-pub fn acked(replicas: u16, millis: i64) -> Settings {
+pub(crate) fn acked(replicas: u16, millis: i64) -> Settings {
     Settings {
         proxy_write_ack: replicas,
         proxy_write_ack_timeout: TimeSpan::from_millis(millis),
@@ -30,7 +30,7 @@ pub fn acked(replicas: u16, millis: i64) -> Settings {
 }
 
 /// A master and its replicas, in sync.
-pub fn group(replicas: usize) -> (Server, Vec<Server>) {
+pub(crate) fn group(replicas: usize) -> (Server, Vec<Server>) {
     let master = Server::start(&[]);
     let replicas: Vec<Server> = (0..replicas).map(|_| Server::start(&[])).collect();
     for replica in &replicas {
@@ -43,7 +43,7 @@ pub fn group(replicas: usize) -> (Server, Vec<Server>) {
     (master, replicas)
 }
 
-pub fn metric(fixture: &Fixture, name: &str) -> f64 {
+pub(crate) fn metric(fixture: &Fixture, name: &str) -> f64 {
     let text = get(fixture, "/metrics").text();
     let line = text
         .lines()
@@ -53,7 +53,7 @@ pub fn metric(fixture: &Fixture, name: &str) -> f64 {
         .unwrap()
 }
 
-pub fn quiet(client: &mut Client) -> bool {
+pub(crate) fn quiet(client: &mut Client) -> bool {
     client.is_silent_for(Duration::from_millis(200))
 }
 
@@ -342,7 +342,7 @@ fn offset(server: &Server) -> u64 {
 }
 
 /// Starts clients that write one key after the other. Each returns the keys that were confirmed.
-pub fn writers(fixture: &Fixture, count: usize) -> Clients<Vec<String>> {
+pub(crate) fn writers(fixture: &Fixture, count: usize) -> Clients<Vec<String>> {
     let clients = (0..count).map(|family| (fixture.client(), family));
     Clients::start(clients, |(mut client, family), control| {
         let mut confirmed = Vec::new();

@@ -14,7 +14,7 @@ pub struct Declared(Vec<(String, Vec<String>)>);
 /// An error in a `user` line. The messages contain no password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub enum DeclarationError {
+pub(crate) enum DeclarationError {
     /// The line has no user name.
     #[error("Bad directive or wrong number of arguments")]
     NoName,
@@ -49,7 +49,7 @@ impl fmt::Debug for Declared {
 
 impl Declared {
     /// Adds a declaration from the words after `user`.
-    pub fn add(&mut self, words: &[&str]) -> Result<(), DeclarationError> {
+    pub(crate) fn add(&mut self, words: &[&str]) -> Result<(), DeclarationError> {
         let (name, rules) = words.split_first().ok_or(DeclarationError::NoName)?;
         let owned = || (*name).to_owned();
         checked_name(name.as_bytes()).ok_or_else(|| DeclarationError::Name(owned()))?;
@@ -71,7 +71,7 @@ impl Declared {
     }
 
     /// Adds the declared users to `users`, replacing those of the same name.
-    pub fn add_to(&self, users: &mut Users) -> Result<(), DeclarationError> {
+    pub(crate) fn add_to(&self, users: &mut Users) -> Result<(), DeclarationError> {
         for (name, rules) in &self.0 {
             users.put(make(name, rules, users.pubsub_default())?);
         }

@@ -3,7 +3,7 @@
 use super::{FileErrors, PubsubDefault, Users};
 
 /// Returns the content of a file that defines these users.
-pub fn text(users: &Users) -> String {
+pub(crate) fn text(users: &Users) -> String {
     codis_acl::file_text(users)
 }
 
@@ -12,7 +12,7 @@ pub fn text(users: &Users) -> String {
 /// # Errors
 ///
 /// Returns the errors of all lines; `name` is the path as the operator wrote it.
-pub fn parse(name: &str, text: &str, pubsub: PubsubDefault) -> Result<Users, FileErrors> {
+pub(crate) fn parse(name: &str, text: &str, pubsub: PubsubDefault) -> Result<Users, FileErrors> {
     codis_acl::parse_file(name, text, pubsub)
 }
 

@@ -7,7 +7,8 @@ use sha2::{Digest as _, Sha256};
 use super::{Declared, PubsubDefault, Users, log};
 
 /// The directives of [`Settings`].
-pub const DIRECTIVES: [&str; 4] = ["acl-pubsub-default", "aclfile", "acllog-max-len", "user"];
+pub(crate) const DIRECTIVES: [&str; 4] =
+    ["acl-pubsub-default", "aclfile", "acllog-max-len", "user"];
 
 /// The ACL settings of a config file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +72,10 @@ impl Settings {
     }
 
     /// Builds the declared users, on top of a default user with the password `requirepass`.
-    pub fn users(&self, requirepass: Option<&str>) -> Result<Users, super::DeclarationError> {
+    pub(crate) fn users(
+        &self,
+        requirepass: Option<&str>,
+    ) -> Result<Users, super::DeclarationError> {
         let mut users = Users::new(self.pubsub);
         users.require(requirepass.map(str::as_bytes));
         self.declared.add_to(&mut users)?;
@@ -80,7 +84,7 @@ impl Settings {
 }
 
 /// Returns a digest of the users, for detecting changes.
-pub fn fingerprint(users: &Users) -> String {
+pub(crate) fn fingerprint(users: &Users) -> String {
     let digest = Sha256::digest(users.lines().join("\n"));
     hex::encode(digest)
 }

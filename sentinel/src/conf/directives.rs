@@ -19,14 +19,14 @@ use super::{Config, hosts, layers, table};
 use codis_sentinel_proto::epochs::STORED_MAX;
 
 /// Length of a sentinel's id.
-pub const MYID_LEN: usize = 40;
+pub(crate) const MYID_LEN: usize = 40;
 
 /// What Valkey calls `master-reboot-down-after-period`; it reads both.
-pub const PRIMARY_REBOOT: &str = "primary-reboot-down-after-period";
+pub(crate) const PRIMARY_REBOOT: &str = "primary-reboot-down-after-period";
 
 /// When a queued directive is applied.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Group {
+pub(crate) enum Group {
     /// Directives that name no master.
     Globals,
     /// `monitor`.
@@ -37,7 +37,7 @@ pub enum Group {
 
 impl Group {
     /// The group of a directive, by its keyword.
-    pub fn of(keyword: &str) -> Self {
+    pub(crate) fn of(keyword: &str) -> Self {
         const GLOBALS: &[&str] = &[
             "announce-hostnames",
             "announce-ip",
@@ -61,7 +61,7 @@ impl Group {
 }
 
 /// Applies the words that follow `sentinel`; an error says what is wrong with them.
-pub fn apply(config: &mut Config, words: &[String]) -> Result<(), String> {
+pub(crate) fn apply(config: &mut Config, words: &[String]) -> Result<(), String> {
     let Some((keyword, args)) = words.split_first() else {
         return Ok(());
     };
@@ -251,7 +251,7 @@ fn epoch(value: &str) -> Result<Epoch, String> {
 
 /// Parses a lease duration; 0 disables leases. A longer one would delay failovers, and a shorter
 /// one would expire whenever a proxy is slightly late.
-pub fn lease(value: &str) -> Result<Duration, String> {
+pub(crate) fn lease(value: &str) -> Result<Duration, String> {
     if value == "0" {
         return Ok(Duration::ZERO);
     }
@@ -291,7 +291,7 @@ fn executable(dir: &Path, path: &str) -> Result<String, String> {
 }
 
 /// Returns true if the path is a file with an execute bit.
-pub fn is_executable(path: &Path) -> bool {
+pub(crate) fn is_executable(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|m| m.is_file() && m.permissions().mode() & 0o111 != 0)
 }
 

@@ -6,7 +6,7 @@ use super::Globals;
 
 /// Validates a configured host: an IP address, or a name if `resolve-hostnames` is on. The name
 /// need not resolve yet, because lookups are retried.
-pub fn configured(host: &str, globals: &Globals) -> Result<String, String> {
+pub(crate) fn configured(host: &str, globals: &Globals) -> Result<String, String> {
     let allowed = globals.resolve_hostnames && is_usable(host, true);
     if allowed || host.parse::<IpAddr>().is_ok() {
         return Ok(host.to_owned());
@@ -18,7 +18,7 @@ pub fn configured(host: &str, globals: &Globals) -> Result<String, String> {
 
 /// Returns true if a host reported by a peer or a server is usable: a specific IP address, or a
 /// valid name if `names` is set. Anything else would make the state file unreadable.
-pub fn is_usable(host: &str, names: bool) -> bool {
+pub(crate) fn is_usable(host: &str, names: bool) -> bool {
     let in_name = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
     match host.parse::<IpAddr>() {
         Ok(ip) => !ip.is_unspecified(),

@@ -35,13 +35,13 @@ use super::{Config, Globals, Server, directives, users};
 use crate::acl;
 
 /// The prefix of the state file's lines that copy the operator's settings.
-pub const SAID: &str = "operator-said";
+pub(crate) const SAID: &str = "operator-said";
 
 /// Maps the words of a setting, without its value, to the value.
 type Settings = BTreeMap<Vec<String>, String>;
 
 /// Returns the lines that copy the operator's settings into the state file.
-pub fn said(operator: &Config) -> Vec<Line> {
+pub(crate) fn said(operator: &Config) -> Vec<Line> {
     let lines = setting_lines_of(operator).into_iter();
     let lines = lines.chain(users::said(operator));
     lines.map(|line| line.prefixed(SAID)).collect()
@@ -52,7 +52,7 @@ pub fn said(operator: &Config) -> Vec<Line> {
 /// # Errors
 ///
 /// Fails if a setting is no longer valid, for example because its script is missing.
-pub fn resolve(now: Config, state: Config) -> Result<Config, String> {
+pub(crate) fn resolve(now: Config, state: Config) -> Result<Config, String> {
     let then = Said::of_words(&state.said);
     let said_now = Said::of_lines(&setting_lines_of(&now));
     let held = Said::of_lines(&setting_lines_of(&state));

@@ -23,7 +23,7 @@ const SECRET: [&str; 8] = [
 ];
 
 /// Returns the line and its error message, with secrets replaced in both.
-pub fn redact(line: &str, reason: &str) -> (String, String) {
+pub(crate) fn redact(line: &str, reason: &str) -> (String, String) {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let shown = match words.first() {
         Some(first) if first.eq_ignore_ascii_case("user") => redact_rules(&words),
@@ -50,7 +50,7 @@ pub fn redact(line: &str, reason: &str) -> (String, String) {
 }
 
 /// Returns true if a valid line sets a password.
-pub fn has_password(line: &str) -> bool {
+pub(crate) fn has_password(line: &str) -> bool {
     let mut words = line.split_ascii_whitespace();
     match words
         .next()

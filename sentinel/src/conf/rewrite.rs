@@ -32,7 +32,7 @@ const EXTENSIONS: &[&str] = &[
 
 /// The kind of file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Form {
+pub(crate) enum Form {
     /// The operator's file, which Redis Sentinel must be able to read.
     Operator,
     /// The state file in `--state-dir`.
@@ -41,7 +41,7 @@ pub enum Form {
 
 /// One line that the file must hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Line {
+pub(crate) struct Line {
     /// The words after `sentinel`, or all words of a server directive.
     words: Vec<String>,
     kind: Kind,
@@ -142,7 +142,7 @@ impl Line {
 }
 
 /// The words of an extension hidden in a comment, as they would follow `sentinel`.
-pub fn hidden_words(line: &str) -> Option<Vec<String>> {
+pub(crate) fn hidden_words(line: &str) -> Option<Vec<String>> {
     let words = split_text(line.strip_prefix(HIDDEN)?)?;
     let keyword = words.first()?.as_str();
     let is_setting = table::EXTENSIONS.iter().any(|it| it.name == keyword);
@@ -159,7 +159,7 @@ type Named<S, T> = (&'static str, fn(&S) -> T);
 
 /// The contents of a file besides the machine's state.
 #[derive(Clone, Debug)]
-pub struct Written {
+pub(crate) struct Written {
     /// The kind of file.
     pub form: Form,
     /// The server directives, for the operator's file.
@@ -172,7 +172,7 @@ pub struct Written {
 
 impl Written {
     /// All lines of the file.
-    pub fn lines(&self, snapshot: &Snapshot, globals: &Globals, who: &Users) -> Vec<Line> {
+    pub(crate) fn lines(&self, snapshot: &Snapshot, globals: &Globals, who: &Users) -> Vec<Line> {
         let mut out = match self.form {
             Form::Operator => options::lines(&self.server),
             Form::State => self.said.clone(),
@@ -187,7 +187,7 @@ impl Written {
 }
 
 /// All `sentinel` lines of a state, in the order in which Redis writes them.
-pub fn lines(snapshot: &Snapshot, globals: &Globals) -> Vec<Line> {
+pub(crate) fn lines(snapshot: &Snapshot, globals: &Globals) -> Vec<Line> {
     let mut out = vec![Line::new(["myid", snapshot.myid.as_str()])];
     let (switches, texts) = (switch_lines(globals), text_lines(globals));
     out.extend(switches);

@@ -9,7 +9,7 @@ use crate::acl;
 use crate::log::{Level, syslog};
 use crate::port::outbox::Limit;
 use crate::port::table;
-use crate::tls;
+use codis_runtime::tls;
 
 /// The ordinary directives that have an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Supervised {
     ];
 
     /// Returns the value as the config file spells it.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         let named = Self::ALL.iter().find(|(_, it)| *it == self);
         named.map_or("no", |(name, _)| name)
     }
@@ -156,7 +156,7 @@ impl Bind {
     }
 
     /// Returns true if this is a single address rather than a wildcard.
-    pub fn is_specific(&self) -> bool {
+    pub(crate) fn is_specific(&self) -> bool {
         self.host
             .parse::<std::net::IpAddr>()
             .is_ok_and(|ip| !ip.is_unspecified())
@@ -212,7 +212,7 @@ impl Server {
     }
 
     /// Returns the port that other sentinels connect to, unless `announce-port` is set.
-    pub const fn port_of_links(&self) -> u16 {
+    pub(crate) const fn port_of_links(&self) -> u16 {
         if self.tls.replication && self.tls_port != 0 {
             self.tls_port
         } else {
@@ -256,7 +256,7 @@ impl Server {
 }
 
 /// Parses `yes` or `no`, ignoring case.
-pub fn yes_no(value: &str) -> Result<bool, String> {
+pub(crate) fn yes_no(value: &str) -> Result<bool, String> {
     match value.to_ascii_lowercase().as_str() {
         "yes" => Ok(true),
         "no" => Ok(false),
@@ -265,7 +265,7 @@ pub fn yes_no(value: &str) -> Result<bool, String> {
 }
 
 /// Parses an integer in `low..=high`.
-pub fn number<T>(value: &str, low: T, high: T) -> Result<T, String>
+pub(crate) fn number<T>(value: &str, low: T, high: T) -> Result<T, String>
 where
     T: std::str::FromStr + PartialOrd + std::fmt::Display,
 {

@@ -20,11 +20,11 @@ use codis_sentinel_proto::{
 use crate::conf::hosts;
 
 /// The words of one command.
-pub type Words = Vec<Vec<u8>>;
+pub(crate) type Words = Vec<Vec<u8>>;
 
 /// An encoded command, ready to send.
 #[derive(Debug)]
-pub struct Outgoing {
+pub(crate) struct Outgoing {
     /// The machine's id for the command.
     pub id: CommandId,
     /// The RESP encoding.
@@ -35,7 +35,7 @@ pub struct Outgoing {
 
 /// The replies that a command produces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Expect {
+pub(crate) enum Expect {
     /// The reply to PING.
     Ping,
     /// The reply to INFO.
@@ -65,7 +65,7 @@ impl Expect {
     }
 
     /// Returns the number of replies.
-    pub const fn count(self) -> usize {
+    pub(crate) const fn count(self) -> usize {
         match self {
             Self::Reconfigured => 6,
             Self::ReconfiguredSingly => 5,
@@ -81,7 +81,7 @@ impl Expect {
     }
 
     /// Decodes the replies. Host names in them are accepted only if `names` is true.
-    pub fn reply(self, values: &[Value], names: bool) -> Reply {
+    pub(crate) fn reply(self, values: &[Value], names: bool) -> Reply {
         let first = values.first();
         match self {
             Self::Ping => Reply::Ping(first.map_or(PingReply::Other, ping)),
@@ -108,7 +108,11 @@ impl Expect {
 }
 
 /// Encodes a command, applying the server's renamed commands.
-pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, String>) -> Outgoing {
+pub(crate) fn encode(
+    id: CommandId,
+    command: &Command,
+    renames: &BTreeMap<String, String>,
+) -> Outgoing {
     let word = |name: &str| renamed(renames, name);
     let text = |text: &str| text.as_bytes().to_vec();
     let one = |name, arguments: &[&str]| -> Vec<Words> {
@@ -186,7 +190,11 @@ pub(super) fn encode_info(
 
 /// Encodes a promotion that keeps the server's subscribers, and publishes a marker for them.
 /// Proxies subscribe before the promotion, and use the messages that follow the marker.
-pub fn promotion(id: CommandId, renames: &BTreeMap<String, String>, marker: &str) -> Outgoing {
+pub(crate) fn promotion(
+    id: CommandId,
+    renames: &BTreeMap<String, String>,
+    marker: &str,
+) -> Outgoing {
     let word = |name: &str| renamed(renames, name);
     let [role, rewrite, kill_normal, _] = reconfiguration(None, renames);
     let marker = vec![word("PUBLISH"), PROMOTED_CHANNEL.into(), marker.into()];
@@ -248,7 +256,7 @@ fn reconfiguration(follow: Option<&Addr>, renames: &BTreeMap<String, String>) ->
 }
 
 /// Returns the name under which a server knows a command.
-pub fn renamed(renames: &BTreeMap<String, String>, command: &str) -> Vec<u8> {
+pub(crate) fn renamed(renames: &BTreeMap<String, String>, command: &str) -> Vec<u8> {
     let name = renames.get(command).map_or(command, String::as_str);
     name.as_bytes().to_vec()
 }

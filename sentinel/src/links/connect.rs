@@ -19,7 +19,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The address and handshake parameters of a connection.
 #[derive(Clone)]
-pub struct Target {
+pub(crate) struct Target {
     /// The address as the machine knows it, possibly with a host name.
     pub addr: Addr,
     /// The resolved IP address; `None` if it is unknown.
@@ -44,7 +44,7 @@ pub struct Target {
 
 /// An open connection.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Opened {
+pub(crate) struct Opened {
     pub stream: Stream,
     /// The local IP address; empty if the system does not report it.
     pub local_ip: String,
@@ -53,7 +53,7 @@ pub struct Opened {
 /// The local address of outgoing connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Source {
+pub(crate) struct Source {
     pub ip: IpAddr,
     /// True if it comes from `bind-source-addr` rather than from `bind`.
     pub explicit: bool,
@@ -70,13 +70,13 @@ impl Source {
 
 impl Target {
     /// Returns the kind of a failure, and logs it if TLS caused it.
-    pub fn failed(&self, error: &io::Error) -> DisconnectReason {
+    pub(crate) fn failed(&self, error: &io::Error) -> DisconnectReason {
         self.tls_log.note(&self.addr.to_string(), error);
         reason(error)
     }
 
     /// Returns the handshake: AUTH if there are credentials, then CLIENT SETNAME.
-    pub fn greeting(&self) -> Vec<Words> {
+    pub(crate) fn greeting(&self) -> Vec<Words> {
         let name = |command| renamed(&self.renames, command);
         let mut greeting = Vec::new();
         if let Some((user, pass)) = &self.credentials {
@@ -99,7 +99,7 @@ impl Target {
 /// # Errors
 ///
 /// Returns the reason why the connection could not be opened.
-pub async fn open(target: &Target) -> Result<Opened, DisconnectReason> {
+pub(crate) async fn open(target: &Target) -> Result<Opened, DisconnectReason> {
     let opened = timeout(CONNECT_TIMEOUT, open_untimed(target)).await;
     opened.map_err(|_| DisconnectReason::TimedOut)?
 }
@@ -156,7 +156,7 @@ fn cannot_leave_from_there(error: &io::Error) -> bool {
 }
 
 /// Classifies an I/O error for the machine.
-pub fn reason(error: &io::Error) -> DisconnectReason {
+pub(crate) fn reason(error: &io::Error) -> DisconnectReason {
     match error.kind() {
         io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset => {
             DisconnectReason::Refused

@@ -98,7 +98,7 @@ fn hello(value: &Value, target: &Target) -> Option<Hello> {
 
 /// Parses a hello. Returns `None` if it contains our id anywhere, or has an unusable address. The
 /// master may have a name even without `names`, because a roster may allow it.
-pub fn foreign_hello(payload: &str, myid: &str, names: bool) -> Option<Hello> {
+pub(crate) fn foreign_hello(payload: &str, myid: &str, names: bool) -> Option<Hello> {
     if payload.contains(myid) {
         return None;
     }

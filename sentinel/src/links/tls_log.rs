@@ -16,20 +16,20 @@ const PEERS_MAX: usize = 64;
 
 /// A rate-limited log of TLS errors. Clones share the limit.
 #[derive(Clone, Debug)]
-pub struct TlsLog {
+pub(crate) struct TlsLog {
     log: Log,
     logged: Arc<Mutex<BTreeMap<String, Instant>>>,
 }
 
 impl TlsLog {
     /// Creates a limiter that writes to `log`.
-    pub fn new(log: Log) -> Self {
+    pub(crate) fn new(log: Log) -> Self {
         let logged = Arc::default();
         Self { log, logged }
     }
 
     /// Logs `error` if TLS caused it, and `peer` was not logged recently.
-    pub fn note(&self, peer: &str, error: &io::Error) {
+    pub(crate) fn note(&self, peer: &str, error: &io::Error) {
         if !tls::is_failure(error) {
             return;
         }
@@ -44,7 +44,7 @@ impl TlsLog {
 }
 
 /// Logs the outcome of a reload of the certificates.
-pub fn reloaded(log: &Log, outcome: Result<(), &tls::Error>) {
+pub(crate) fn reloaded(log: &Log, outcome: Result<(), &tls::Error>) {
     match outcome {
         Ok(()) => log.notice("Reloaded the TLS certificates"),
         Err(error) => log.warning(&format!(

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use super::command::{Expect, Outgoing};
 use super::connect::{self, Opened, Target};
 use super::{HOST_PROBE, News, REPLY_BYTES_MAX, Reporter, fence, refusals};
-use crate::tls::Stream;
+use codis_runtime::tls::Stream;
 
 /// The most commands taken from the queue for one write.
 const BATCH_LEN: usize = 256;

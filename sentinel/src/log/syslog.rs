@@ -12,13 +12,13 @@ use super::Level;
 const SOCKET: &str = "/dev/log";
 
 /// The facilities that `syslog-facility` may name.
-pub const FACILITIES: &[&str] = &[
+pub(crate) const FACILITIES: &[&str] = &[
     "user", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
 ];
 
 /// A lazily opened connection to the syslog daemon.
 #[derive(Debug)]
-pub struct Syslog {
+pub(crate) struct Syslog {
     ident: String,
     facility: u8,
     socket: Option<UnixDatagram>,
@@ -26,7 +26,7 @@ pub struct Syslog {
 
 impl Syslog {
     /// Creates a logger that prefixes lines with `ident`. `facility` is one of [`FACILITIES`].
-    pub fn new(ident: &str, facility: &str) -> Self {
+    pub(crate) fn new(ident: &str, facility: &str) -> Self {
         // `user` is facility 1, and `local0` 16.
         let index = FACILITIES.iter().position(|name| *name == facility);
         let code = match index {
@@ -41,7 +41,7 @@ impl Syslog {
     }
 
     /// Sends one line. It is dropped if the daemon is unavailable.
-    pub fn write(&mut self, level: Level, text: &str) {
+    pub(crate) fn write(&mut self, level: Level, text: &str) {
         let line = self.format(level, text);
         if self.send(&line).is_err() {
             // The daemon may have restarted with a new socket.

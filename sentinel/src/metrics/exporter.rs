@@ -10,7 +10,7 @@ use super::{MasterMetrics, SentinelMetrics};
 
 /// Encodes the metrics of redis_exporter. Holds `None` if the event loop did not answer.
 #[derive(Debug)]
-pub struct Exporter(pub Option<SentinelMetrics>);
+pub(crate) struct Exporter(pub Option<SentinelMetrics>);
 
 /// A per-master metric: name, help text and value.
 type Row = (&'static str, &'static str, fn(&MasterMetrics) -> f64);

@@ -7,26 +7,26 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 /// The labels of one sample.
-pub type Labels = Vec<(&'static str, String)>;
+pub(crate) type Labels = Vec<(&'static str, String)>;
 
 /// Writes families to an encoder.
-pub struct Families<'a> {
+pub(crate) struct Families<'a> {
     encoder: DescriptorEncoder<'a>,
 }
 
 impl<'a> Families<'a> {
     /// Wraps an encoder.
-    pub fn new(encoder: DescriptorEncoder<'a>) -> Self {
+    pub(super) fn new(encoder: DescriptorEncoder<'a>) -> Self {
         Self { encoder }
     }
 
     /// Writes a gauge without labels.
-    pub fn gauge(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
+    pub(crate) fn gauge(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
         self.rows(name, help, [(Labels::new(), ConstGauge::new(value))])
     }
 
     /// Writes a gauge with one labelled sample per row, or nothing if there are no rows.
-    pub fn gauges(
+    pub(crate) fn gauges(
         &mut self,
         name: &str,
         help: &str,
@@ -37,12 +37,12 @@ impl<'a> Families<'a> {
     }
 
     /// Writes a counter without labels.
-    pub fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+    pub(crate) fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         self.rows(name, help, [(Labels::new(), ConstCounter::new(value))])
     }
 
     /// Writes a counter with one labelled sample per row, or nothing if there are no rows.
-    pub fn counters(
+    pub(crate) fn counters(
         &mut self,
         name: &str,
         help: &str,

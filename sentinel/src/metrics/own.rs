@@ -10,7 +10,7 @@ use super::{MasterMetrics, SentinelMetrics};
 
 /// Encodes the metrics whose names start with `codis_sentinel_`.
 #[derive(Debug)]
-pub struct Own(pub SentinelMetrics);
+pub(crate) struct Own(pub SentinelMetrics);
 
 const PREFIX: &str = "codis_sentinel_";
 

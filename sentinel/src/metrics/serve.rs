@@ -46,7 +46,7 @@ struct Scraped {
 /// # Errors
 ///
 /// Fails if the address is in use or does not belong to this host.
-pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
+pub(crate) async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
     let addr = match host.parse::<std::net::Ipv6Addr>() {
         Ok(ip) => format!("[{ip}]:{port}"),
         Err(_) => format!("{host}:{port}"),
@@ -55,7 +55,7 @@ pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
 }
 
 /// Serves until the process ends. Requires the password in `CODIS_ADMIN_AUTH`, if one is set.
-pub async fn serve(listener: TcpListener, shared: Arc<Shared>, log: Log) {
+pub(crate) async fn serve(listener: TcpListener, shared: Arc<Shared>, log: Log) {
     let password = match PASSWORD.read_for_port(None) {
         Ok(password) => password,
         Err(error) => return log.warning(&format!("The metrics port is closed: {error}")),
@@ -94,7 +94,7 @@ async fn ask(shared: &Shared) -> Option<SentinelMetrics> {
 }
 
 /// Returns true if the event loop answers in time.
-pub async fn answers(shared: &Shared) -> bool {
+pub(crate) async fn answers(shared: &Shared) -> bool {
     ask(shared).await.is_some()
 }
 

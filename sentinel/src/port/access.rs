@@ -14,7 +14,7 @@ use crate::acl::{Denied, Log, Users};
 
 /// The ACL users and `ACL LOG`, shared by all sessions.
 #[derive(Debug)]
-pub struct Access {
+pub(crate) struct Access {
     /// `aclfile`: the file of ACL LOAD and ACL SAVE.
     pub file: Option<PathBuf>,
     /// Held while that file is read or written, so that its content is never older than a reply.
@@ -26,7 +26,7 @@ pub struct Access {
 /// The mutable part of [`Access`].
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct State {
+pub(crate) struct State {
     pub users: Users,
     /// The entries of `ACL LOG`.
     pub log: Log,
@@ -34,7 +34,7 @@ pub struct State {
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub(crate) enum Refused {
     /// The client must authenticate first.
     NoAuth,
     /// The user lacks a permission.
@@ -43,7 +43,7 @@ pub enum Refused {
 
 impl Access {
     /// Creates the access state, with room for `log_len_max` entries in `ACL LOG`.
-    pub fn new(users: Users, file: Option<PathBuf>, log_len_max: usize) -> Self {
+    pub(crate) fn new(users: Users, file: Option<PathBuf>, log_len_max: usize) -> Self {
         let log = Log::new(log_len_max);
         Self {
             file,
@@ -54,12 +54,12 @@ impl Access {
     }
 
     /// Locks the state. Poisoning is ignored: a panic cannot leave it inconsistent.
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the current time for an `ACL LOG` entry.
-    pub fn now(&self) -> Moment {
+    pub(crate) fn now(&self) -> Moment {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH);
         let unix_ms = wall.map_or(0, |since| since.as_millis());
         Moment {
@@ -74,7 +74,7 @@ impl Access {
     /// # Errors
     ///
     /// Returns why the request is refused.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         user: &str,
         authenticated: bool,
@@ -93,7 +93,7 @@ impl Access {
 
 impl Refused {
     /// Returns the text of the error reply.
-    pub fn error(&self, user: &str) -> String {
+    pub(crate) fn error(&self, user: &str) -> String {
         match self {
             Self::NoAuth => "NOAUTH Authentication required.".into(),
             Self::Denied(denied) => denied.error(user),

@@ -15,12 +15,12 @@ use crate::pubsub::{Count, SessionId};
 mod filter;
 mod tracking;
 
-pub use filter::{Filter, Type};
-pub use tracking::{Caching, Choice, Tracking};
+pub(crate) use filter::{Filter, Type};
+pub(crate) use tracking::{Caching, Choice, Tracking};
 
 /// All sessions.
 #[derive(Debug, Default)]
-pub struct Clients {
+pub(crate) struct Clients {
     rows: BTreeMap<SessionId, Client>,
     last_id: SessionId,
     /// The output limit of each session's outbox.
@@ -30,7 +30,7 @@ pub struct Clients {
 /// One session, as CLIENT LIST shows it.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Client {
+pub(crate) struct Client {
     /// Both ends of its connection.
     pub ends: Ends,
     /// The name from CLIENT SETNAME.
@@ -60,7 +60,7 @@ pub struct Client {
 
 /// The buffer sizes of a session, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Buffers {
+pub(crate) struct Buffers {
     /// Input that is not parsed yet.
     pub query: usize,
     /// Free space in the input buffer.
@@ -75,7 +75,7 @@ pub struct Buffers {
 
 /// Both ends of a connection, as CLIENT LIST shows them.
 #[derive(Debug, Clone)]
-pub struct Ends {
+pub(crate) struct Ends {
     /// The peer.
     pub addr: String,
     /// The local end.
@@ -86,7 +86,7 @@ pub struct Ends {
 
 impl Ends {
     /// Returns the ends of a TCP connection.
-    pub fn tcp(addr: SocketAddr, local: SocketAddr) -> Self {
+    pub(crate) fn tcp(addr: SocketAddr, local: SocketAddr) -> Self {
         Self {
             addr: addr.to_string(),
             local: local.to_string(),
@@ -95,7 +95,7 @@ impl Ends {
     }
 
     /// Returns the ends of a Unix socket, both shown as its path.
-    pub fn unix(path: &Path) -> Self {
+    pub(crate) fn unix(path: &Path) -> Self {
         let text = format!("{}:0", path.display());
         Self {
             addr: text.clone(),
@@ -107,7 +107,7 @@ impl Ends {
 
 impl Clients {
     /// Creates an empty list; `limit` applies to each session's outbox.
-    pub fn new(limit: Limit) -> Self {
+    pub(crate) fn new(limit: Limit) -> Self {
         Self {
             limit,
             ..Self::default()
@@ -115,7 +115,7 @@ impl Clients {
     }
 
     /// Adds a session and returns its id, unless there are already `max` sessions.
-    pub fn add(&mut self, ends: Ends, max: usize) -> Option<SessionId> {
+    pub(crate) fn add(&mut self, ends: Ends, max: usize) -> Option<SessionId> {
         if self.rows.len() >= max {
             return None;
         }
@@ -141,40 +141,40 @@ impl Clients {
     }
 
     /// Removes a session.
-    pub fn remove(&mut self, id: SessionId) {
+    pub(crate) fn remove(&mut self, id: SessionId) {
         self.rows.remove(&id);
     }
 
     /// Applies `change` to a session, if it exists.
-    pub fn update(&mut self, id: SessionId, change: impl FnOnce(&mut Client)) {
+    pub(crate) fn update(&mut self, id: SessionId, change: impl FnOnce(&mut Client)) {
         if let Some(client) = self.rows.get_mut(&id) {
             change(client);
         }
     }
 
     /// Returns a session by id.
-    pub fn get(&self, id: SessionId) -> Option<&Client> {
+    pub(crate) fn get(&self, id: SessionId) -> Option<&Client> {
         self.rows.get(&id)
     }
 
     /// Returns the number of sessions.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.rows.len()
     }
 
     /// Returns true if there is no session.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
     /// Iterates over the sessions in order of their ids.
-    pub fn all(&self) -> impl Iterator<Item = (SessionId, &Client)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (SessionId, &Client)> {
         self.rows.iter().map(|(&id, client)| (id, client))
     }
 
     /// Closes the sessions that match a filter, except `own`, which must close itself. Returns the
     /// number of matches, and whether `own` was one of them.
-    pub fn kill(&self, filter: &Filter, own: SessionId) -> (usize, bool) {
+    pub(crate) fn kill(&self, filter: &Filter, own: SessionId) -> (usize, bool) {
         let mut count = 0;
         let mut own_too = false;
         for (id, client) in self.all() {
@@ -192,12 +192,12 @@ impl Clients {
     }
 
     /// Returns a session's CLIENT LIST line, including the newline.
-    pub fn line(&self, id: SessionId) -> Option<String> {
+    pub(crate) fn line(&self, id: SessionId) -> Option<String> {
         self.rows.get(&id).map(|client| line(id, client))
     }
 
     /// Returns the CLIENT LIST lines of the selected sessions.
-    pub fn lines(&self, selects: impl Fn(&Client) -> bool) -> String {
+    pub(crate) fn lines(&self, selects: impl Fn(&Client) -> bool) -> String {
         let selected = self.all().filter(|(_, client)| selects(client));
         selected.map(|(id, client)| line(id, client)).collect()
     }

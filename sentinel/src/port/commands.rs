@@ -27,7 +27,7 @@ use crate::scripts::Scripts;
 use crate::simulate::Simulated;
 
 mod about;
-pub mod acl;
+pub(crate) mod acl;
 mod auth;
 mod candidates;
 mod client;
@@ -37,19 +37,19 @@ mod hello;
 mod history;
 mod info;
 mod lease;
-pub mod local;
+pub(crate) mod local;
 mod masters;
 mod monitor;
 mod queries;
 mod sentinel;
 mod set;
 
-pub use lease::Standing;
-pub use queries::quorum_verdict;
+pub(crate) use lease::Standing;
+pub(crate) use queries::quorum_verdict;
 
 /// The state that handlers use.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Context<'a> {
+pub(crate) struct Context<'a> {
     /// The time of the request.
     pub now: Time,
     pub machine: &'a mut Machine,
@@ -101,12 +101,12 @@ impl Context<'_> {
 }
 
 /// The error for a host that cannot be resolved.
-pub const NO_SUCH_HOST: &str = "ERR Invalid IP address or hostname specified";
+pub(crate) const NO_SUCH_HOST: &str = "ERR Invalid IP address or hostname specified";
 
 /// The result of a handler.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// Reply immediately.
     Answer(Answer),
     /// Reply once the machine's last snapshot is on disk.
@@ -149,7 +149,7 @@ impl Outcome {
 }
 
 /// Executes a request.
-pub fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
+pub(crate) fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
     let args = &request.args;
     let Some(name) = args.first() else {
         return Outcome::error("ERR empty command");

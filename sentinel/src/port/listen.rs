@@ -12,7 +12,7 @@ use crate::conf::Server;
 
 /// A listening socket of the command port.
 #[derive(Debug)]
-pub enum Listener {
+pub(crate) enum Listener {
     /// Plain TCP.
     Tcp(std::net::TcpListener),
     /// TLS only.
@@ -26,7 +26,7 @@ pub enum Listener {
 /// An address that could not be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {place}: {error}")]
-pub struct BindError {
+pub(crate) struct BindError {
     /// The address or the path.
     pub place: String,
     /// The underlying error.
@@ -44,7 +44,7 @@ impl BindError {
 
 /// The file of a Unix socket, which is removed on drop.
 #[derive(Debug)]
-pub struct SocketFile(PathBuf);
+pub(crate) struct SocketFile(PathBuf);
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
@@ -55,7 +55,7 @@ impl Drop for SocketFile {
 
 impl Listener {
     /// Returns a guard that removes the socket file, for a Unix listener.
-    pub fn file(&self) -> Option<SocketFile> {
+    pub(crate) fn file(&self) -> Option<SocketFile> {
         match self {
             Self::Tcp(_) | Self::Tls(_) | Self::Both(_) => None,
             Self::Unix(_, path) => Some(SocketFile(path.clone())),
@@ -68,7 +68,7 @@ impl Listener {
 /// # Errors
 ///
 /// Fails if a required address cannot be bound.
-pub fn bind(server: &Server) -> Result<Vec<Listener>, BindError> {
+pub(crate) fn bind(server: &Server) -> Result<Vec<Listener>, BindError> {
     let mut listeners = Vec::new();
     let is_shared = server.port == server.tls_port;
     if server.port != 0 {

@@ -38,7 +38,7 @@ const MESSAGE_BYTES: usize = 192;
 
 /// The queued messages of one session, and the signal to close it.
 #[derive(Debug, Default)]
-pub struct Outbox {
+pub(crate) struct Outbox {
     limit: Limit,
     waiting: Mutex<Waiting>,
     filled: Notify,
@@ -54,7 +54,7 @@ struct Waiting {
 
 impl Outbox {
     /// Creates an empty outbox.
-    pub fn new(limit: Limit) -> Self {
+    pub(crate) fn new(limit: Limit) -> Self {
         Self {
             limit,
             ..Self::default()
@@ -63,7 +63,7 @@ impl Outbox {
 
     /// Queues a message. Returns false if the subscriber has exceeded its limit.
     #[must_use]
-    pub fn push(&self, message: Value, now: Instant) -> bool {
+    pub(crate) fn push(&self, message: Value, now: Instant) -> bool {
         let mut waiting = self.waiting();
         let bytes = waiting.bytes + size(&message);
         if bytes > self.limit.hard_bytes {
@@ -83,12 +83,12 @@ impl Outbox {
     }
 
     /// Waits until there may be a message.
-    pub async fn filled(&self) {
+    pub(crate) async fn filled(&self) {
         self.filled.notified().await;
     }
 
     /// Encodes messages until `out` has at least `room` bytes. Returns true if more are queued.
-    pub fn drain(&self, protocol: Protocol, out: &mut BytesMut, room: usize) -> bool {
+    pub(crate) fn drain(&self, protocol: Protocol, out: &mut BytesMut, room: usize) -> bool {
         let mut waiting = self.waiting();
         while out.len() < room {
             let Some(message) = waiting.messages.pop_front() else {
@@ -104,18 +104,18 @@ impl Outbox {
     }
 
     /// Returns the number of queued messages, and their size in bytes.
-    pub fn depth(&self) -> (usize, usize) {
+    pub(crate) fn depth(&self) -> (usize, usize) {
         let waiting = self.waiting();
         (waiting.messages.len(), waiting.bytes)
     }
 
     /// Signals the session to close.
-    pub fn cut(&self) {
+    pub(crate) fn cut(&self) {
         self.cut.notify_one();
     }
 
     /// Waits for [`Self::cut`].
-    pub async fn is_cut(&self) {
+    pub(crate) async fn is_cut(&self) {
         self.cut.notified().await;
     }
 

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 /// A pause set by CLIENT PAUSE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pause {
+pub(crate) struct Pause {
     /// When it ends.
     pub until: Instant,
     /// True if all commands are paused. Otherwise only PUBLISH is, the one command that Redis
@@ -15,7 +15,7 @@ pub struct Pause {
 impl Pause {
     /// Combines this pause with an active one, keeping the later end and the stricter mode.
     #[must_use]
-    pub fn over(self, other: Option<&Self>, now: Instant) -> Self {
+    pub(crate) fn over(self, other: Option<&Self>, now: Instant) -> Self {
         match other.filter(|other| other.until > now) {
             None => self,
             Some(other) => Self {
@@ -26,7 +26,7 @@ impl Pause {
     }
 
     /// Returns until when a command must wait, if it is paused.
-    pub fn holds(&self, command: &str, now: Instant) -> Option<Instant> {
+    pub(crate) fn holds(&self, command: &str, now: Instant) -> Option<Instant> {
         let concerned = self.all || command == "publish";
         (concerned && self.until > now).then_some(self.until)
     }

@@ -12,26 +12,26 @@ use codis_sentinel_proto::view::{
 
 /// Names and values in order: a map in RESP3, a flat array in RESP2.
 #[derive(Debug, Default)]
-pub struct Map(Vec<(Value, Value)>);
+pub(crate) struct Map(Vec<(Value, Value)>);
 
 impl Map {
     /// Adds a string field.
-    pub fn text(&mut self, key: &'static str, value: impl Into<String>) {
+    pub(crate) fn text(&mut self, key: &'static str, value: impl Into<String>) {
         self.value(key, bulk(value));
     }
 
     /// Adds a field of any type.
-    pub fn value(&mut self, key: &'static str, value: Value) {
+    pub(crate) fn value(&mut self, key: &'static str, value: Value) {
         self.0.push((Value::bulk(key), value));
     }
 
     /// Adds a number, as a string.
-    pub fn number(&mut self, key: &'static str, value: impl ToString) {
+    pub(crate) fn number(&mut self, key: &'static str, value: impl ToString) {
         self.text(key, value.to_string());
     }
 
     /// Adds a duration in milliseconds, as a string.
-    pub fn millis(&mut self, key: &'static str, value: Duration) {
+    pub(crate) fn millis(&mut self, key: &'static str, value: Duration) {
         self.number(key, value.as_millis());
     }
 }
@@ -43,17 +43,17 @@ impl From<Map> for Value {
 }
 
 /// Returns a bulk string reply.
-pub fn bulk(text: impl Into<String>) -> Value {
+pub(crate) fn bulk(text: impl Into<String>) -> Value {
     Value::bulk(text.into().into_bytes())
 }
 
 /// Returns a count as an integer reply.
-pub fn integer(count: usize) -> Value {
+pub(crate) fn integer(count: usize) -> Value {
     Value::Integer(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
 /// Renders an entry of `SENTINEL MASTERS`.
-pub fn master(view: &MasterView) -> Value {
+pub(crate) fn master(view: &MasterView) -> Value {
     master_fields(view).into()
 }
 
@@ -164,7 +164,7 @@ fn in_sync_part(map: &mut Map, view: &InSyncView) {
 }
 
 /// Renders an entry of `SENTINEL REPLICAS`.
-pub fn replica(view: &ReplicaView) -> Value {
+pub(crate) fn replica(view: &ReplicaView) -> Value {
     let ReplicaView {
         instance,
         role,
@@ -201,7 +201,7 @@ pub fn replica(view: &ReplicaView) -> Value {
 }
 
 /// Renders an entry of `SENTINEL SENTINELS`.
-pub fn sentinel(view: &SentinelView) -> Value {
+pub(crate) fn sentinel(view: &SentinelView) -> Value {
     let SentinelView {
         instance,
         last_hello,

@@ -12,7 +12,7 @@ use codis_core::resp::{self, Limits, RequestScanner};
 
 /// The most bytes of one request. The longest meaningful request is a SET with every option, or an
 /// INFO-CACHE of every master.
-pub const QUERY_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const QUERY_BYTES_MAX: usize = 1024 * 1024;
 
 /// The maximum size of an inline request or a length line.
 const LINE_BYTES_MAX: usize = 64 * 1024;
@@ -29,7 +29,7 @@ const WORD_BYTES_MAX_UNAUTHENTICATED: i64 = 16 * 1024;
 
 /// A protocol error, which closes the connection. The text follows `-ERR Protocol error: `.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// An inline request exceeds the line limit.
     #[error("too big inline request")]
     InlineTooBig,
@@ -67,7 +67,7 @@ pub enum Fault {
 
 impl Fault {
     /// Returns the text of the error reply. An unexpected byte is echoed unchanged.
-    pub fn reply(self) -> Vec<u8> {
+    pub(crate) fn reply(self) -> Vec<u8> {
         let mut text = b"ERR Protocol error: ".to_vec();
         match self {
             Self::NoLength(byte) => {
@@ -80,7 +80,7 @@ impl Fault {
     }
 
     /// Returns true if the request was too long rather than malformed.
-    pub const fn is_limit(self) -> bool {
+    pub(crate) const fn is_limit(self) -> bool {
         matches!(
             self,
             Self::InlineTooBig | Self::CountTooBig | Self::LengthTooBig | Self::TooLong
@@ -90,7 +90,7 @@ impl Fault {
 
 /// Reads requests incrementally.
 #[derive(Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     scanner: RequestScanner,
     /// The announced number of words; zero until the first line has been checked.
     count: usize,
@@ -122,7 +122,7 @@ impl Default for Reader {
 impl Reader {
     /// Removes the next request from `input`. Returns `None` if it is incomplete, and no words if
     /// it is empty.
-    pub fn next(
+    pub(crate) fn next(
         &mut self,
         input: &mut BytesMut,
         authenticated: bool,

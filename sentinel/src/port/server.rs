@@ -17,7 +17,7 @@ use super::{Shared, Stats, session};
 use crate::links::tls_log::TlsLog;
 use crate::log::{Level, Log};
 use crate::pubsub::SessionId;
-use crate::tls::{self, HANDSHAKE_MAX, Mode, Stream, Tls};
+use codis_runtime::tls::{self, HANDSHAKE_MAX, Mode, Stream, Tls};
 
 /// The delay after a failed accept, for example when descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
 /// The state that all listeners share.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Hall {
+pub(crate) struct Hall {
     /// The state shared by all sessions.
     pub shared: Arc<Shared>,
     /// The TLS configuration for incoming connections.
@@ -46,7 +46,7 @@ pub struct Hall {
 /// # Errors
 ///
 /// Fails if the socket cannot be registered with the runtime.
-pub fn start(listener: Listener, hall: Hall) -> io::Result<()> {
+pub(crate) fn start(listener: Listener, hall: Hall) -> io::Result<()> {
     match listener {
         Listener::Tcp(listener) => {
             let listener = TcpListener::from_std(listener)?;

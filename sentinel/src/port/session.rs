@@ -32,7 +32,7 @@ const FLUSH_BYTES: usize = 64 * 1024;
 
 /// The mode set by CLIENT REPLY.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub enum Replies {
+pub(crate) enum Replies {
     /// Replies are sent.
     #[default]
     On,
@@ -47,7 +47,7 @@ pub enum Replies {
 /// The state of one client connection.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Session {
+pub(crate) struct Session {
     pub id: SessionId,
     /// True if the client has authenticated, or needs no password.
     pub authenticated: bool,
@@ -69,7 +69,7 @@ pub struct Session {
 }
 
 /// Serves a client until it disconnects or is cut off.
-pub async fn run<S>(stream: S, id: SessionId, shared: Arc<Shared>)
+pub(crate) async fn run<S>(stream: S, id: SessionId, shared: Arc<Shared>)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {

@@ -9,7 +9,7 @@ const RATE_TIME_MIN: Duration = Duration::from_millis(100);
 
 /// Totals since the process started.
 #[derive(Debug)]
-pub struct Stats {
+pub(crate) struct Stats {
     /// When the process started.
     pub started: Instant,
     /// Sessions accepted.
@@ -46,7 +46,7 @@ struct Sample {
 
 /// Rates per second.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Rates {
+pub(crate) struct Rates {
     /// Requests.
     pub commands: f64,
     /// Bytes read.
@@ -84,18 +84,18 @@ impl Default for Stats {
 
 impl Stats {
     /// Adds to a counter.
-    pub fn add(counter: &AtomicU64, count: usize) {
+    pub(crate) fn add(counter: &AtomicU64, count: usize) {
         counter.fetch_add(count as u64, Ordering::Relaxed);
     }
 
     /// Reads a counter.
-    pub fn get(counter: &AtomicU64) -> u64 {
+    pub(crate) fn get(counter: &AtomicU64) -> u64 {
         counter.load(Ordering::Relaxed)
     }
 
     /// Returns the rates since the previous call. There is no background sampling, so a sentinel
     /// that is not monitored does no work for them.
-    pub fn rates(&self) -> Rates {
+    pub(crate) fn rates(&self) -> Rates {
         let now = Sample {
             at: Instant::now(),
             commands: Self::get(&self.commands),

@@ -13,11 +13,11 @@ use serde::Deserialize;
 
 mod find;
 
-pub use codis_acl::CATEGORIES;
-pub use find::{find, resolve, unknown};
+pub(crate) use codis_acl::CATEGORIES;
+pub(crate) use find::{find, resolve, unknown};
 
 /// The maximum number of rows.
-pub const ROWS_MAX: usize = 128;
+pub(crate) const ROWS_MAX: usize = 128;
 
 /// The files that hold the rows.
 const FILES: [&str; 5] = [
@@ -102,32 +102,32 @@ pub struct Argument {
 
 impl Spec {
     /// Returns the name of its parent command, or its own for a top-level command.
-    pub fn container(&self) -> &str {
+    pub(crate) fn container(&self) -> &str {
         self.name.split('|').next().unwrap_or_default()
     }
 
     /// Returns true for a subcommand.
-    pub fn is_subcommand(&self) -> bool {
+    pub(crate) fn is_subcommand(&self) -> bool {
         self.name.contains('|')
     }
 
     /// Returns true if it has subcommands.
-    pub fn is_container(&self) -> bool {
+    pub(crate) fn is_container(&self) -> bool {
         !self.parts.is_empty()
     }
 
     /// Returns true if it has this flag.
-    pub fn has_flag(&self, flag: &str) -> bool {
+    pub(crate) fn has_flag(&self, flag: &str) -> bool {
         self.flags.iter().any(|known| known == flag)
     }
 
     /// Returns true if it is in this ACL category.
-    pub fn is_in(&self, category: &str) -> bool {
+    pub(crate) fn is_in(&self, category: &str) -> bool {
         self.categories.iter().any(|known| known == category)
     }
 
     /// Returns true if a request of this many words matches the arity.
-    pub fn fits(&self, words: usize) -> bool {
+    pub(crate) fn fits(&self, words: usize) -> bool {
         let wanted = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);
         if self.arity < 0 {
             words >= wanted
@@ -162,12 +162,12 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
 });
 
 /// Returns all rows, indexed by [`Spec::number`].
-pub fn rows() -> &'static [Spec] {
+pub(crate) fn rows() -> &'static [Spec] {
     &TABLE.rows
 }
 
 /// Looks up a row by name, ignoring case. A subcommand is named `command|subcommand`.
-pub fn get(name: &str) -> Option<&'static Spec> {
+pub(crate) fn get(name: &str) -> Option<&'static Spec> {
     let mut name = name.to_ascii_lowercase();
     if let Some(part) = name.strip_prefix("sentinel|") {
         name = format!("sentinel|{}", sentinel_subcommand(part));
@@ -177,12 +177,12 @@ pub fn get(name: &str) -> Option<&'static Spec> {
 }
 
 /// Returns the subcommands of a command.
-pub fn subcommands(spec: &Spec) -> impl Iterator<Item = &'static Spec> {
+pub(crate) fn subcommands(spec: &Spec) -> impl Iterator<Item = &'static Spec> {
     spec.parts.iter().map(|number| &TABLE.rows[*number])
 }
 
 /// Returns the commands that are not subcommands.
-pub fn top_level() -> impl Iterator<Item = &'static Spec> {
+pub(crate) fn top_level() -> impl Iterator<Item = &'static Spec> {
     TABLE.rows.iter().filter(|row| !row.is_subcommand())
 }
 

@@ -10,10 +10,15 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 /// The maximum size of a record, including its newline: `PIPE_BUF` on Linux.
-pub const BYTES_MAX: usize = 4096;
+pub(crate) const BYTES_MAX: usize = 4096;
 
 /// Returns the record for a notification script.
-pub fn of_event(event: &Event, facts: &ScriptFacts, sentinel: &str, now: Timestamp) -> Vec<u8> {
+pub(crate) fn of_event(
+    event: &Event,
+    facts: &ScriptFacts,
+    sentinel: &str,
+    now: Timestamp,
+) -> Vec<u8> {
     let mut record = Map::new();
     let mut put = |key: &str, value: Value| record.insert(key.to_owned(), value);
     put("type", "event".into());
@@ -32,7 +37,7 @@ pub fn of_event(event: &Event, facts: &ScriptFacts, sentinel: &str, now: Timesta
 }
 
 /// Returns the record for a client-reconfig script.
-pub fn of_reconfig(
+pub(crate) fn of_reconfig(
     script: &ReconfigScript,
     facts: &ScriptFacts,
     sentinel: &str,

@@ -33,7 +33,7 @@ const STDIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a running script reports.
 #[derive(Debug)]
-pub struct Report {
+pub(crate) struct Report {
     pub(super) job: u64,
     pub(super) news: News,
 }
@@ -77,7 +77,7 @@ impl Ending {
 
 /// Marks inherited descriptors close-on-exec, so that scripts do not get them. Those that this
 /// process opens already have the flag.
-pub fn keep_descriptors() {
+pub(crate) fn keep_descriptors() {
     close_fds::set_fds_cloexec(DESCRIPTORS_PRIVATE, &[]);
 }
 

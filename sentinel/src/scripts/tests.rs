@@ -234,7 +234,7 @@ async fn a_process_that_cannot_be_made_is_no_try() {
 
 /// Linux error numbers.
 mod libc_errno {
-    pub const EAGAIN: i32 = 11;
-    pub const ENOMEM: i32 = 12;
-    pub const EMFILE: i32 = 24;
+    pub(super) const EAGAIN: i32 = 11;
+    pub(super) const ENOMEM: i32 = 12;
+    pub(super) const EMFILE: i32 = 24;
 }

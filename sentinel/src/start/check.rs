@@ -7,7 +7,7 @@ use super::{Error, enter_dir, fail, files, overruled_password, print, users};
 use crate::args::Arguments;
 use crate::conf::load::Checked;
 use crate::conf::{Config, Server};
-use crate::tls::Tls;
+use codis_runtime::tls::Tls;
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     if arguments.file.is_none() && !arguments.stdin && arguments.state_dir.is_none() {

@@ -23,7 +23,7 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// Why the lock could not be acquired.
 #[derive(Debug, thiserror::Error)]
-pub enum Refused {
+pub(crate) enum Refused {
     /// Another process holds it; its pid, if known.
     #[error("{}", held_by(*.0))]
     Held(Option<u32>),
@@ -42,7 +42,7 @@ fn held_by(pid: Option<u32>) -> String {
 
 /// A lock, held until it is dropped.
 #[derive(Debug)]
-pub struct Lock {
+pub(crate) struct Lock {
     file: File,
 }
 
@@ -53,7 +53,7 @@ impl Lock {
     ///
     /// Fails if another process holds the lock for more than a second, or the file cannot be
     /// opened.
-    pub fn take(path: &Path) -> Result<Self, Refused> {
+    pub(crate) fn take(path: &Path) -> Result<Self, Refused> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let file = File::open(path)?;
@@ -77,7 +77,7 @@ impl Lock {
     /// # Errors
     ///
     /// Fails if the file cannot be opened.
-    pub fn of_new(path: &Path) -> io::Result<Self> {
+    pub(crate) fn of_new(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         // This fails only if the file system does not support locks.
         let _ = flock(&file, FlockOperation::NonBlockingLockExclusive);
@@ -87,7 +87,7 @@ impl Lock {
 
 /// Releases all locks except the one on the file now at `path`. If there is no such lock, the
 /// newest is kept.
-pub fn keep_present(locks: &mut Vec<Lock>, path: &Path) {
+pub(crate) fn keep_present(locks: &mut Vec<Lock>, path: &Path) {
     let present = locks.iter().rposition(|lock| is_at(&lock.file, path));
     let Some(last) = locks.len().checked_sub(1) else {
         return;

@@ -12,20 +12,20 @@ use std::path::{Path, PathBuf};
 const MARK: &str = "# checksum ";
 
 /// Appends the checksum line.
-pub fn seal(text: &str) -> String {
+pub(crate) fn seal(text: &str) -> String {
     let sum = crc32fast::hash(text.as_bytes());
     format!("{text}{MARK}{sum:08x}\n")
 }
 
 /// Verifies and removes the checksum line. Returns `None` if it is missing or wrong.
-pub fn open(sealed: &str) -> Option<&str> {
+pub(crate) fn open(sealed: &str) -> Option<&str> {
     let at = sealed.rfind(MARK)?;
     let text = sealed.get(..at)?;
     (seal(text) == sealed).then_some(text)
 }
 
 /// Returns the path of the previous version.
-pub fn previous_path(path: &Path) -> PathBuf {
+pub(crate) fn previous_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".prev");
     name.into()
@@ -33,7 +33,7 @@ pub fn previous_path(path: &Path) -> PathBuf {
 
 /// The contents of a state directory.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Stored {
+pub(crate) enum Stored {
     /// No state: the directory is new or was emptied.
     Nothing,
     /// The latest state, intact.
@@ -49,7 +49,7 @@ pub enum Stored {
      sentinel then reads the masters from its config file, and does not vote until enough other \
      sentinels have answered"
 )]
-pub struct Damaged {
+pub(crate) struct Damaged {
     path: String,
     why: String,
 }
@@ -59,7 +59,7 @@ pub struct Damaged {
 /// # Errors
 ///
 /// Fails if a state exists but no version of it is intact.
-pub fn read(path: &Path) -> Result<Stored, Damaged> {
+pub(crate) fn read(path: &Path) -> Result<Stored, Damaged> {
     let last = read_one(path);
     let why = match last {
         Ok(Some(text)) => return Ok(Stored::Whole(text)),

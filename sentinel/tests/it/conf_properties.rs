@@ -1,6 +1,6 @@
 //! Property tests: generated config files are accepted, and keep their meaning through rewrites.
 
-use codis_sentinel::conf::lex::{quote, quote_always};
+use codis_core::lex::{quote, quote_always};
 use codis_sentinel::fuzzing;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -106,7 +106,7 @@ proptest! {
 
     #[codis_bed::test]
     fn a_file_is_read_and_survives_rewrites(text in file()) {
-        let mut loader = codis_sentinel::conf::load::Loader::default();
+        let mut loader = codis_sentinel::Loader::default();
         loader.lines("a file", &text);
         let config = loader.finish();
         prop_assert!(config.is_ok(), "{}in\n{text}", config.unwrap_err());

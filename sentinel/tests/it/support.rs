@@ -11,19 +11,19 @@ mod house;
 mod process;
 mod quorum;
 
-pub use certs::Certs;
-pub use client::Client;
-pub use codis_bed::disk::Disk;
-pub use codis_bed::process::Process;
-pub use house::House;
-pub use process::{Sentinel, Server, start};
-pub use quorum::{Kind, Quorum};
+pub(crate) use certs::Certs;
+pub(crate) use client::Client;
+pub(crate) use codis_bed::disk::Disk;
+pub(crate) use codis_bed::process::Process;
+pub(crate) use house::House;
+pub(crate) use process::{Sentinel, Server, start};
+pub(crate) use quorum::{Kind, Quorum};
 
 /// The timeout of every wait, long enough for a loaded machine.
-pub const PATIENCE: Duration = Duration::from_secs(100);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(100);
 
 /// Waits until a condition holds.
-pub fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {
         assert!(Instant::now() < deadline, "waited in vain until {what}");
@@ -32,7 +32,7 @@ pub fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Returns a loopback address that no other test uses, in this process or in another.
-pub fn own_host() -> String {
+pub(crate) fn own_host() -> String {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let process = std::process::id() as usize % 50_000;
@@ -45,16 +45,16 @@ pub fn own_host() -> String {
 }
 
 /// Returns a free port on `host`.
-pub fn free_port(host: &str) -> u16 {
+pub(crate) fn free_port(host: &str) -> u16 {
     let listener = TcpListener::bind((host, 0)).unwrap();
     listener.local_addr().unwrap().port()
 }
 
 /// Writes an executable shell script.
-pub fn script(path: &std::path::Path, body: &str) {
+pub(crate) fn script(path: &std::path::Path, body: &str) {
     use std::os::unix::fs::PermissionsExt;
     std::fs::write(path, format!("#!/bin/sh\n{body}\n")).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-pub use client::{field, show};
+pub(crate) use client::{field, show};

@@ -61,7 +61,7 @@ pub(super) async fn probe_all(addrs: BTreeSet<&Addr>, login: &Login) -> BTreeMap
 }
 
 /// What another server reports, if it answers in time.
-pub async fn probe(addr: &Addr, login: &Login) -> Option<Probed> {
+pub(crate) async fn probe(addr: &Addr, login: &Login) -> Option<Probed> {
     let ask = async {
         let mut peer = Peer::connect_as(&addr.to_string(), login, ANSWER_MAX).await?;
         peer.info_text().await

@@ -22,7 +22,7 @@ impl DataFiles {
     ///
     /// # Errors
     /// The snapshot is damaged, or cannot be copied.
-    pub fn adopt_snapshot(&mut self, operator: &Operator) -> anyhow::Result<()> {
+    pub(crate) fn adopt_snapshot(&mut self, operator: &Operator) -> anyhow::Result<()> {
         let other = Self::of_form(operator, &self.dir, false)?;
         // A file that is moved here keeps its time of modification, but not that of change.
         let arrived = other.latest(|it| (it.ctime(), it.ctime_nsec()));

@@ -11,10 +11,10 @@ use redis::Value;
 use tempfile::TempDir;
 
 /// The monitored name.
-pub const GROUP: &str = "codis-demo-1";
+pub(crate) const GROUP: &str = "codis-demo-1";
 
 /// A server with its files. It runs once it is started.
-pub struct Server {
+pub(crate) struct Server {
     pub dir: TempDir,
     pub port: u16,
     pub process: Option<Process>,
@@ -23,7 +23,7 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn new(settings: &str) -> Self {
+    pub(crate) fn new(settings: &str) -> Self {
         let server = Self {
             dir: tempfile::tempdir().unwrap(),
             port: free_port(),
@@ -35,27 +35,27 @@ impl Server {
     }
 
     /// Writes the operator's file.
-    pub fn edit(&self, settings: &str) {
+    pub(crate) fn edit(&self, settings: &str) {
         let port = self.port;
         let text = format!("bind 127.0.0.1\nport {port}\n{settings}");
         std::fs::write(self.file(), text).unwrap();
     }
 
-    pub fn file(&self) -> PathBuf {
+    pub(crate) fn file(&self) -> PathBuf {
         self.dir.path().join("6379.conf")
     }
 
-    pub fn addr(&self) -> String {
+    pub(crate) fn addr(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
     /// Sets a variable of the next start.
-    pub fn set(&mut self, name: &'static str, value: impl ToString) {
+    pub(crate) fn set(&mut self, name: &'static str, value: impl ToString) {
         self.variables.retain(|(known, _)| *known != name);
         self.variables.push((name, value.to_string()));
     }
 
-    pub fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_codis-server-start"));
         let state = self.dir.path().join("state");
         command.arg(self.file()).arg("--state-dir").arg(state);
@@ -68,34 +68,34 @@ impl Server {
     }
 
     /// Runs the program, and does not wait for the server.
-    pub fn launch(&mut self) {
+    pub(crate) fn launch(&mut self) {
         let log = self.dir.path().join("log");
         self.process = Some(Process::start(self.command(), &log));
     }
 
     /// Runs the program; returns the role in the first answer of the server.
-    pub async fn start(&mut self) -> String {
+    pub(crate) async fn start(&mut self) -> String {
         self.launch();
         self.first_role().await
     }
 
     /// The role in the first answer.
-    pub async fn first_role(&self) -> String {
+    pub(crate) async fn first_role(&self) -> String {
         let addr = self.addr();
         eventually("the server answers", || info(&addr, "role")).await
     }
 
-    pub async fn role(&self) -> String {
+    pub(crate) async fn role(&self) -> String {
         info(&self.addr(), "role").await.unwrap_or_default()
     }
 
-    pub async fn call(&self, line: &str) -> Value {
+    pub(crate) async fn call(&self, line: &str) -> Value {
         let words: Vec<&str> = line.split(' ').collect();
         call(&self.addr(), &words).await.unwrap()
     }
 
     /// Writes a snapshot, which is refused while one is being sent to a replica.
-    pub async fn save(&self) {
+    pub(crate) async fn save(&self) {
         let addr = self.addr();
         let is_idle = async || {
             let saves = codis_bed::redis::info(&addr, "rdb_bgsave_in_progress").await;
@@ -106,28 +106,28 @@ impl Server {
     }
 
     /// The value of a setting.
-    pub async fn setting(&self, name: &str) -> String {
+    pub(crate) async fn setting(&self, name: &str) -> String {
         let pair = self.call(&format!("CONFIG GET {name}")).await;
         let pair: Vec<String> = redis::from_redis_value(pair).unwrap();
         pair[1].clone()
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.process.take().unwrap().kill();
     }
 
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         let log = std::fs::read(self.dir.path().join("log")).unwrap_or_default();
         String::from_utf8_lossy(&log).into_owned()
     }
 
-    pub async fn is_in_sync(&self) -> bool {
+    pub(crate) async fn is_in_sync(&self) -> bool {
         info(&self.addr(), "master_link_status").await.as_deref() == Some("up")
     }
 }
 
 /// A sentinel with its files.
-pub struct Sentinel {
+pub(crate) struct Sentinel {
     process: Process,
     dir: TempDir,
     pub port: u16,
@@ -135,7 +135,7 @@ pub struct Sentinel {
 
 impl Sentinel {
     /// Starts one that monitors `master`, with these lines in its file.
-    pub fn start(program: &Path, master: &Server, quorum: usize, lines: &str) -> Self {
+    pub(crate) fn start(program: &Path, master: &Server, quorum: usize, lines: &str) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let process = Spec::sentinel(program, dir.path(), &local(port))
             .lines(lines)
@@ -148,45 +148,45 @@ impl Sentinel {
     }
 
     /// Restarts it after it was killed.
-    pub fn run(&mut self) {
+    pub(crate) fn run(&mut self) {
         self.process.restart().unwrap();
     }
 
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         let log = std::fs::read(self.dir.path().join("log")).unwrap_or_default();
         String::from_utf8_lossy(&log).into_owned()
     }
 
     /// Its file, which holds its state.
-    pub fn config(&self) -> String {
+    pub(crate) fn config(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("sentinel.conf")).unwrap()
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.process.kill();
     }
 
-    pub fn addr(&self) -> String {
+    pub(crate) fn addr(&self) -> String {
         local(self.port).to_string()
     }
 }
 
 /// A master, its replica, and three sentinels that know both.
-pub struct Group {
+pub(crate) struct Group {
     pub servers: [Server; 2],
     pub sentinels: Vec<Sentinel>,
 }
 
 /// Whose sentinels.
 #[derive(Clone, Copy)]
-pub enum Kind {
+pub(crate) enum Kind {
     Ours,
     Stock,
     Mixed,
 }
 
 impl Group {
-    pub async fn start(kind: Kind) -> Self {
+    pub(crate) async fn start(kind: Kind) -> Self {
         let ours = || neighbour("codis-sentinel");
         let stock = || PathBuf::from("redis-sentinel");
         let programs = match kind {
@@ -234,7 +234,7 @@ impl Group {
     }
 
     /// Kills the first server, and waits until the second one is master for all sentinels.
-    pub async fn fail_over(&mut self) {
+    pub(crate) async fn fail_over(&mut self) {
         self.servers[0].kill();
         let port = self.servers[1].port.to_string();
         for sentinel in &self.sentinels {

@@ -16,7 +16,7 @@ use super::bed::Server;
 const SCRIPT: &str = "for _, key in ipairs({'half', 'rest'}) do redis.call('SET', key, 'torn') end";
 const WRITES: i64 = 20;
 
-pub fn programs() -> impl Iterator<Item = PathBuf> {
+pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
     let others = ["redis-6.2", "redis-8", "valkey-9"].into_iter();
     others.filter_map(peer).chain(["redis-server".into()])
 }
@@ -29,7 +29,7 @@ async fn await_data(server: &Server) {
     .await;
 }
 
-pub async fn start(server: &mut Server) {
+pub(crate) async fn start(server: &mut Server) {
     server.launch();
     await_data(server).await;
 }

@@ -14,7 +14,7 @@ use crate::apply::cluster::{
 };
 
 /// The tables that a file can have only beside `[cluster]`.
-pub const TABLES: [&str; 7] = [
+pub(crate) const TABLES: [&str; 7] = [
     "server",
     "sentinel",
     "proxy",

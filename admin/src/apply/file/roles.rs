@@ -8,25 +8,25 @@ use toml::de::DeTable;
 use super::{Description, Reader, Value};
 
 /// The keys of the lists.
-pub const KEYS: [&str; 2] = ["standby", "preferred"];
+pub(crate) const KEYS: [&str; 2] = ["standby", "preferred"];
 
 /// The zones with each role. All have a host in `[zones]`, and none has both roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Roles {
+pub(crate) struct Roles {
     pub standby: Option<BTreeSet<String>>,
     pub preferred: Option<BTreeSet<String>>,
 }
 
 impl Description {
     /// Returns the zone of a host, if that is listed in `standby`.
-    pub fn site_of(&self, host: &str) -> Option<&String> {
+    pub(crate) fn site_of(&self, host: &str) -> Option<&String> {
         let zone = self.zones.as_ref()?.get(host)?;
         self.roles.standby.as_ref()?.get(zone)
     }
 }
 
 /// Returns true if an entry of `[zones]` is a list of roles. A zone may have the name of a role.
-pub fn lists_zones(zones: &DeTable<'_>, name: &str, value: &Value<'_>) -> bool {
+pub(crate) fn lists_zones(zones: &DeTable<'_>, name: &str, value: &Value<'_>) -> bool {
     let is_zone = |it: &str| it != name && zones.get(it.trim()).is_some();
     let mut items = value
         .get_ref()

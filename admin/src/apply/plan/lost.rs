@@ -8,7 +8,7 @@ use crate::apply::state::State;
 use crate::apply::step::Step;
 
 /// Returns the refusal to replace a host that has a server of a group without a master.
-pub fn last_copy(host: &str, group: u32) -> String {
+pub(crate) fn last_copy(host: &str, group: u32) -> String {
     format!(
         "{host} may have the last copy of group {group}, which has no running master: wait for its \
          failover, or see \"A second fault\" in docs/runbook.md"
@@ -17,7 +17,7 @@ pub fn last_copy(host: &str, group: u32) -> String {
 
 impl State {
     /// Returns why `host` is not lost, if one of its processes answers.
-    pub fn answer_of(&self, host: &str) -> Option<String> {
+    pub(crate) fn answer_of(&self, host: &str) -> Option<String> {
         let answering = self.answers.keys().filter(|it| self.info(it).is_some());
         let proxies = self.proxies.iter().filter(|it| *it.1).map(|it| it.0);
         let addr = answering.chain(proxies).find(|it| host_of(it) == host)?;
@@ -28,13 +28,13 @@ impl State {
     }
 
     /// Describes each group whose last copy `host` may have.
-    pub fn last_copies_at(&self, host: &str) -> Vec<String> {
+    pub(crate) fn last_copies_at(&self, host: &str) -> Vec<String> {
         let groups = self.groups_without_master_at(host).into_iter();
         groups.map(|id| last_copy(host, id)).collect()
     }
 
     /// Returns the groups that have a server on `host`, and no running master.
-    pub fn groups_without_master_at(&self, host: &str) -> Vec<u32> {
+    pub(crate) fn groups_without_master_at(&self, host: &str) -> Vec<u32> {
         let serves = |master: &String| self.info(master).is_some_and(|it| it.master.is_none());
         let groups = self.groups.iter();
         let endangered = groups.filter(|(_, group)| {

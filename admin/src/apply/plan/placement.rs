@@ -13,7 +13,7 @@ impl Description {
     /// Returns the description in which spares stand in for the servers that they have replaced.
     /// So an unchanged file undoes no replacement.
     #[must_use]
-    pub fn after_replacements(&self, state: &State) -> Self {
+    pub(crate) fn after_replacements(&self, state: &State) -> Self {
         let (mut wanted, placement) = (self.clone(), &state.placement);
         // A replaced server may have become a spare since.
         let mut spares = self.spares.clone().unwrap_or_default();

@@ -12,7 +12,7 @@ use crate::apply::state::State;
 use crate::apply::step::Step;
 
 /// Returns the state in which the zones and their roles are those after the plan.
-pub fn future(wanted: &Description, state: &State, may: Permits) -> State {
+pub(crate) fn future(wanted: &Description, state: &State, may: Permits) -> State {
     let mut future = state.clone();
     if let Some(zones) = &wanted.zones {
         let hosts = state.placement.host_zones().filter(|_| may.prune);
@@ -42,7 +42,7 @@ pub fn future(wanted: &Description, state: &State, may: Permits) -> State {
 /// Returns a note if a switch or a takeover may be why the roles differ from the file.
 ///
 /// Both commands leave one active zone, and make each other zone with servers a standby zone.
-pub fn switched(wanted: &Description, state: &State) -> Option<String> {
+pub(crate) fn switched(wanted: &Description, state: &State) -> Option<String> {
     let present = BTreeSet::from_iter(state.placement.standby_zones());
     let listed = BTreeSet::from_iter(wanted.roles.standby.iter().flatten().map(String::as_str));
     let servers = state.groups.values().flat_map(|it| &it.servers);

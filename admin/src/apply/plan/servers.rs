@@ -12,7 +12,7 @@ use crate::apply::step::{self, Step};
 /// Returns the master of each group. That of a new group is its first server with the best role,
 /// unless that one already replicates another of them, as after a failover in an earlier life of
 /// the group.
-pub fn masters<'a>(wanted: &'a Description, state: &'a State) -> BTreeMap<u32, &'a String> {
+pub(crate) fn masters<'a>(wanted: &'a Description, state: &'a State) -> BTreeMap<u32, &'a String> {
     let first = |(id, servers): (&u32, &'a Vec<String>)| {
         let first = servers.iter().min_by_key(|it| state.role_at(it))?;
         let is_master = |it: &&String| state.info(it).is_some_and(|it| it.master.is_none());

@@ -24,7 +24,7 @@ const SECRET: [&str; 6] = [
 ];
 const BY_INIT: &str = "`init` sets it itself";
 /// The default number of databases, at servers and proxies.
-pub const DATABASES: i64 = 16;
+pub(crate) const DATABASES: i64 = 16;
 
 /// The keys that `init` manages, separated by spaces, and what to do instead. `*` is any ending.
 const MANAGED: [(&str, &str); 12] = [
@@ -199,7 +199,12 @@ fn current_name(key: &str) -> String {
 }
 
 /// Returns why a table must not have this setting. It never quotes the value.
-pub fn problem(program: Program, key: &str, value: &Value, is_of_host: bool) -> Option<String> {
+pub(crate) fn problem(
+    program: Program,
+    key: &str,
+    value: &Value,
+    is_of_host: bool,
+) -> Option<String> {
     let name = current_name(key);
     let is_login = |text: &String| text.contains("://") && text.contains('@');
     if SECRET.iter().any(|it| name.ends_with(it)) || value.arguments().iter().any(is_login) {
@@ -297,7 +302,7 @@ fn of_toml(shipped: &str, key: &str, value: &Value) -> Option<String> {
 }
 
 /// Returns the effect of a setting that removes a protection.
-pub fn risk(key: &str, value: &Value, is_cache: bool) -> Option<&'static str> {
+pub(crate) fn risk(key: &str, value: &Value, is_cache: bool) -> Option<&'static str> {
     let (name, arguments) = (current_name(key), value.arguments());
     let mut live = arguments
         .iter()

@@ -12,7 +12,7 @@ use super::{Current, RETRY, TICK};
 
 /// A snapshot that no segment names yet.
 #[derive(Clone)]
-pub struct Upload {
+pub(crate) struct Upload {
     name: String,
     local: PathBuf,
     is_stored: bool,

@@ -20,7 +20,7 @@ const INPUT_BYTES_MAX: usize = 1 << 20;
 /// The server has ended the connection, as it does if it cannot load the snapshot.
 #[derive(Debug, thiserror::Error)]
 #[error("the temporary server has closed its connection")]
-pub struct Closed;
+pub(crate) struct Closed;
 
 impl From<io::Error> for Closed {
     fn from(_: io::Error) -> Self {
@@ -28,7 +28,7 @@ impl From<io::Error> for Closed {
     }
 }
 
-pub struct Link {
+pub(crate) struct Link {
     stream: TcpStream,
     input: Vec<u8>,
     /// The bytes since the snapshot.
@@ -37,7 +37,7 @@ pub struct Link {
 
 impl Link {
     /// Makes the server a replica, and announces a snapshot of `len` bytes.
-    pub async fn open(server: &Loaded, len: u64) -> anyhow::Result<Self> {
+    pub(super) async fn open(server: &Loaded, len: u64) -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         // Other users of this host can reach the port.
         let password = format!("{:016x}{:016x}", random()?, random()?);
@@ -103,18 +103,18 @@ impl Link {
         }
     }
 
-    pub async fn send(&mut self, bytes: &[u8]) -> Result<(), Closed> {
+    pub(super) async fn send(&mut self, bytes: &[u8]) -> Result<(), Closed> {
         self.offset += bytes.len() as u64;
         Ok(self.stream.write_all(bytes).await?)
     }
 
     /// Marks the end of the snapshot.
-    pub const fn begin_stream(&mut self) {
+    pub(crate) const fn begin_stream(&mut self) {
         self.offset = 0;
     }
 
     /// Waits until the server has run all commands.
-    pub async fn finish(mut self) -> Result<(), Closed> {
+    pub(super) async fn finish(mut self) -> Result<(), Closed> {
         let (end, mut request) = (self.offset, Vec::new());
         encode_command(&mut request, &["REPLCONF", "GETACK", "*"]);
         self.send(&request).await?;

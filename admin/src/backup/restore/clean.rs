@@ -19,7 +19,7 @@ use crate::import::sources::Source;
 const STAGED_FOR: Duration = Duration::from_millis(500);
 
 /// The slots whose keys each group has been sent.
-pub type Sent = BTreeMap<u32, SlotSet>;
+pub(crate) type Sent = BTreeMap<u32, SlotSet>;
 
 /// Returns the slots that a group owns or is about to receive.
 fn held(stats: &Stats, group: u32) -> SlotSet {

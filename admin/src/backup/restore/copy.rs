@@ -32,7 +32,7 @@ const DELETED_MAX: u64 = 100;
 const PROXY_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub struct Copied {
+pub(crate) struct Copied {
     pub keys: u64,
     /// The keys that existed at their turn, and were kept.
     pub present: u64,
@@ -46,7 +46,7 @@ pub struct Copied {
 
 impl Copied {
     /// Returns why the copy is not verified, if more keys differ than clients have sent writes.
-    pub fn doubt(&self, group: u32, writes: u64) -> Option<String> {
+    pub(crate) fn doubt(&self, group: u32, writes: u64) -> Option<String> {
         let (keys, named) = (self.unverified, self.named.join(", "));
         (keys > writes).then(|| {
             format!(
@@ -59,11 +59,11 @@ impl Copied {
 
 /// The writes that each proxy has counted, by its token. One that does not answer is left out.
 #[derive(Debug, Default)]
-pub struct Writes(BTreeMap<String, u64>);
+pub(crate) struct Writes(BTreeMap<String, u64>);
 
 impl Writes {
     /// Returns the writes that are known to have happened between two counts.
-    pub fn since(&self, earlier: &Self) -> u64 {
+    pub(super) fn since(&self, earlier: &Self) -> u64 {
         let added = |(token, count): (_, &u64)| count.checked_sub(*earlier.0.get(token)?);
         self.0.iter().filter_map(added).sum()
     }
@@ -72,10 +72,10 @@ impl Writes {
 /// No other attempt would succeed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Final(pub String);
+pub(crate) struct Final(pub String);
 
 /// Repeats work that a failover or a migration has interrupted.
-pub async fn retry<T>(
+pub(crate) async fn retry<T>(
     stop: &CancellationToken,
     mut work: impl AsyncFnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {

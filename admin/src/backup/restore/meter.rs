@@ -7,40 +7,40 @@ use super::super::report;
 use crate::output::elapsed;
 
 /// The work of each step for one byte of a backup.
-pub const LOAD: u64 = 2;
-pub const SELECT: u64 = 3;
-pub const COPY: u64 = 4;
-pub const COMPARE: u64 = 1;
+pub(crate) const LOAD: u64 = 2;
+pub(crate) const SELECT: u64 = 3;
+pub(crate) const COPY: u64 = 4;
+pub(crate) const COMPARE: u64 = 1;
 const SHOW_EVERY: Duration = Duration::from_secs(5);
 
-pub struct Meter {
+pub(crate) struct Meter {
     total: Cell<u64>,
     done: Cell<u64>,
 }
 
 impl Meter {
-    pub const fn new() -> Self {
+    pub(super) const fn new() -> Self {
         Self {
             total: Cell::new(0),
             done: Cell::new(0),
         }
     }
 
-    pub fn expect(&self, work: u64) {
+    pub(super) fn expect(&self, work: u64) {
         self.total.update(|it| it + work);
     }
 
-    pub fn advance(&self, work: u64) {
+    pub(crate) fn advance(&self, work: u64) {
         self.done.update(|it| it + work);
     }
 
     /// Begins a step for a number of keys. The result takes the number that is done.
-    pub fn step(&self, work: u64, keys: u64) -> impl Fn(u64) {
+    pub(crate) fn step(&self, work: u64, keys: u64) -> impl Fn(u64) {
         let before = self.done.get();
         move |done| self.done.set(before + work / keys.max(1) * done.min(keys))
     }
 
-    pub async fn show_during<T>(&self, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn show_during<T>(&self, work: impl Future<Output = T>) -> T {
         let (began, mut work) = (Instant::now(), std::pin::pin!(work));
         loop {
             let before = self.done.get();

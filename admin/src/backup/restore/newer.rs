@@ -10,7 +10,7 @@ use super::super::reader::Reader;
 
 /// Scans the streams after `cut`. Unless that is `wanted`, it ignores the last second of a follower
 /// that had cuts until its end.
-pub async fn find(
+pub(crate) async fn find(
     reader: &Reader<'_>,
     cut: &Point,
     slots: SlotSet,
@@ -36,7 +36,7 @@ pub async fn find(
 
 /// The writes after the restore point, in the outcome of a restore.
 #[derive(Debug, Serialize)]
-pub struct Summary {
+pub(super) struct Summary {
     writes: u64,
     groups: Vec<u32>,
     /// They are restored, except in the following slots.
@@ -50,7 +50,7 @@ pub struct Summary {
 
 impl Summary {
     /// Returns `None` if there is nothing to say.
-    pub fn of(newer: &Newer, included: bool) -> Option<Self> {
+    pub(super) fn of(newer: &Newer, included: bool) -> Option<Self> {
         (*newer != Newer::default()).then(|| Self {
             writes: newer.writes.values().sum(),
             groups: newer.writes.keys().copied().collect(),
@@ -63,13 +63,13 @@ impl Summary {
     }
 
     /// Returns true if the restore has all writes that are known to exist.
-    pub const fn is_whole(&self) -> bool {
+    pub(crate) const fn is_whole(&self) -> bool {
         (self.included || self.writes == 0)
             && self.moved_slots.is_empty()
             && self.interrupted_slots.is_empty()
     }
 
-    pub fn lines(&self) -> impl Iterator<Item = String> {
+    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
         let groups = Vec::from_iter(self.groups.iter().map(u32::to_string)).join(", ");
         let writes = format!("{} writes of groups {groups}", self.writes);
         let writes = (self.writes > 0).then(|| match self.included {

@@ -22,7 +22,7 @@ const PAGE_KEYS: u32 = 1000;
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// A group that is ready to be copied.
-pub struct Selected {
+pub(crate) struct Selected {
     pub group: Group,
     /// The slots of the product that receive its keys or libraries.
     pub slots: SlotSet,
@@ -34,10 +34,10 @@ pub struct Selected {
 
 /// What all groups together need of each master: its highest database, and bytes of memory.
 #[derive(Default)]
-pub struct Needs(BTreeMap<String, (Survey, u32, u64)>);
+pub(crate) struct Needs(BTreeMap<String, (Survey, u32, u64)>);
 
 impl Needs {
-    pub fn check(&self) -> anyhow::Result<()> {
+    pub(super) fn check(&self) -> anyhow::Result<()> {
         let obstacles = self.0.values().flat_map(|(survey, last_db, bytes)| {
             survey
                 .obstacles_as_target(*last_db, *bytes)
@@ -51,7 +51,7 @@ impl Needs {
 }
 
 /// Connects to a server, and selects a database.
-pub async fn connect((addr, login): (&str, &Login), db: u16) -> anyhow::Result<Peer> {
+pub(crate) async fn connect((addr, login): (&str, &Login), db: u16) -> anyhow::Result<Peer> {
     let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
     // The dashboard takes a writer without such a name for an application.
     let _optional = peer
@@ -62,20 +62,20 @@ pub async fn connect((addr, login): (&str, &Login), db: u16) -> anyhow::Result<P
 }
 
 /// The keys of one database, page by page.
-pub struct Pages {
+pub(crate) struct Pages {
     pub peer: Peer,
     cursor: Option<u64>,
 }
 
 impl Pages {
-    pub async fn of(server: (&str, &Login), db: u16) -> anyhow::Result<Self> {
+    pub(super) async fn of(server: (&str, &Login), db: u16) -> anyhow::Result<Self> {
         Ok(Self {
             peer: connect(server, db).await?,
             cursor: Some(0),
         })
     }
 
-    pub async fn next(&mut self) -> anyhow::Result<Option<Vec<Vec<u8>>>> {
+    pub(super) async fn next(&mut self) -> anyhow::Result<Option<Vec<Vec<u8>>>> {
         let Some(cursor) = self.cursor else {
             return Ok(None);
         };
@@ -87,7 +87,7 @@ impl Pages {
     }
 
     /// Returns the number of keys that it has deleted.
-    pub async fn delete(&mut self, keys: &[Vec<u8>]) -> anyhow::Result<u64> {
+    pub(super) async fn delete(&mut self, keys: &[Vec<u8>]) -> anyhow::Result<u64> {
         match keys {
             [] => Ok(0),
             _ => Ok(self.peer.call(cmd("UNLINK").arg(keys)).await?),
@@ -96,7 +96,7 @@ impl Pages {
 }
 
 /// Returns those of the keys that a server has.
-pub async fn existing(peer: &mut Peer, keys: Vec<Vec<u8>>) -> anyhow::Result<Vec<Vec<u8>>> {
+pub(crate) async fn existing(peer: &mut Peer, keys: Vec<Vec<u8>>) -> anyhow::Result<Vec<Vec<u8>>> {
     let count = if keys.is_empty() {
         0
     } else {
@@ -118,7 +118,7 @@ pub async fn existing(peer: &mut Peer, keys: Vec<Vec<u8>>) -> anyhow::Result<Vec
 }
 
 /// Returns the databases that have keys.
-pub async fn databases((addr, login): (&str, &Login)) -> anyhow::Result<Vec<u16>> {
+pub(crate) async fn databases((addr, login): (&str, &Login)) -> anyhow::Result<Vec<u16>> {
     let names = sources::info(addr, login).await?.into_keys();
     Ok(names
         .filter_map(|it| it.strip_prefix("db")?.parse().ok())

@@ -17,7 +17,7 @@ use crate::output::{elapsed, printable, zoned_time};
 
 /// What a restore has done, or would do.
 #[derive(Debug, Default, Serialize)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub id: String,
     time_ms: i64,
     owner: String,
@@ -52,7 +52,7 @@ struct Older {
 }
 
 impl Outcome {
-    pub fn new(plan: &Plan<'_>, cuts: &[Point], wanted: &BackupRestore) -> Self {
+    pub(super) fn new(plan: &Plan<'_>, cuts: &[Point], wanted: &BackupRestore) -> Self {
         let older = plan.pieces.iter().zip(cuts).filter_map(|(piece, cut)| {
             let slots = (piece.slots & wanted.slots.unwrap_or(SlotSet::ALL)).to_string();
             Some(Older {
@@ -72,14 +72,14 @@ impl Outcome {
         }
     }
 
-    pub const fn add(&mut self, keys: u64, present: u64, expired: u64) {
+    pub(crate) const fn add(&mut self, keys: u64, present: u64, expired: u64) {
         self.keys += keys;
         self.present += present;
         self.expired += expired;
     }
 
     /// Describes the request for the audit log.
-    pub fn summary(&self, target: &Target, wanted: &BackupRestore) -> String {
+    pub(super) fn summary(&self, target: &Target, wanted: &BackupRestore) -> String {
         format!(
             "{}{} from {target}{}",
             self.id,
@@ -88,7 +88,7 @@ impl Outcome {
         )
     }
 
-    pub fn describe(&self, wanted: &BackupRestore) -> String {
+    pub(crate) fn describe(&self, wanted: &BackupRestore) -> String {
         let Self {
             id,
             keys,
@@ -165,7 +165,11 @@ fn whose(backup: &Backup, request: &Request) -> String {
 }
 
 /// Says what is taken, before the first file is loaded.
-pub fn announce(plan: &Plan<'_>, (target, wanted): (&Target, &BackupRestore), request: &Request) {
+pub(crate) fn announce(
+    plan: &Plan<'_>,
+    (target, wanted): (&Target, &BackupRestore),
+    request: &Request,
+) {
     let backup = plan.pieces[0].backup;
     report(format_args!(
         "backup {} is of {}",
@@ -188,7 +192,7 @@ pub fn announce(plan: &Plan<'_>, (target, wanted): (&Target, &BackupRestore), re
 }
 
 /// Explains a refusal, with a command for each alternative.
-pub fn refusal(
+pub(crate) fn refusal(
     refusal: &Refusal<'_>,
     (target, wanted): (&Target, &BackupRestore),
     request: &Request,

@@ -19,7 +19,7 @@ use super::retry::{Retries, status_of};
 use super::{Listing, settings};
 
 /// The size of one upload, and how many are in flight.
-pub const PART_BYTES: u64 = 8 << 20;
+pub(crate) const PART_BYTES: u64 = 8 << 20;
 const PARTS_AT_ONCE: usize = 4;
 /// S3 accepts 10,000 parts.
 const PARTS_MAX: u64 = 9000;
@@ -27,7 +27,7 @@ const DELETES_AT_ONCE: usize = 16;
 /// The end of the name of a file that has the id of an unfinished upload.
 const UPLOAD: &str = ".upload";
 
-pub struct Bucket {
+pub(crate) struct Bucket {
     store: PrefixStore<AmazonS3>,
     pub retries: Retries,
     /// The store can refuse a write to a name that exists.
@@ -47,7 +47,7 @@ fn found<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
 
 impl Bucket {
     /// Opens `BUCKET/PREFIX`.
-    pub fn open(path: &str) -> anyhow::Result<Self> {
+    pub(super) fn open(path: &str) -> anyhow::Result<Self> {
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         Ok(Self {
             store: PrefixStore::new(settings::open(bucket)?, Path::parse(prefix)?),
@@ -58,7 +58,7 @@ impl Bucket {
         })
     }
 
-    pub async fn list(&self, dir: &str) -> anyhow::Result<Listing> {
+    pub(super) async fn list(&self, dir: &str) -> anyhow::Result<Listing> {
         let dir = Path::from(dir);
         let listed = self
             .retries
@@ -77,7 +77,11 @@ impl Bucket {
     }
 
     /// Each attempt continues where the last one has ended.
-    pub async fn read(&self, name: &str, range: Range<u64>) -> anyhow::Result<Option<Vec<u8>>> {
+    pub(super) async fn read(
+        &self,
+        name: &str,
+        range: Range<u64>,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
         let (path, mut all) = (Path::from(name), Vec::new());
         let get = async |progress: &dyn Fn()| {
             let range = match (range.start + all.len() as u64, range.end) {
@@ -115,7 +119,7 @@ impl Bucket {
             .await
     }
 
-    pub async fn put(&self, name: &str, local: &std::path::Path) -> anyhow::Result<()> {
+    pub(super) async fn put(&self, name: &str, local: &std::path::Path) -> anyhow::Result<()> {
         let file = std::fs::File::open(local)?;
         let (path, size) = (Path::from(name), file.metadata()?.len());
         if size <= PART_BYTES {
@@ -173,14 +177,14 @@ impl Bucket {
         self.uploads.borrow_mut().remove(name);
     }
 
-    pub async fn abort_own_uploads(&self) {
+    pub(crate) async fn abort_own_uploads(&self) {
         for (name, id) in self.uploads.take() {
             self.end_upload(&name, Some(&id)).await;
         }
     }
 
     /// Finds out whether the store refuses to create this name, which exists.
-    pub async fn test_conditions(&self, name: &str) {
+    pub(crate) async fn test_conditions(&self, name: &str) {
         self.is_conditional.set(true);
         let is_refused = self
             .create(name, b"probe")
@@ -193,7 +197,7 @@ impl Bucket {
         Ok(self.read(name, 0..1).await?.is_some())
     }
 
-    pub async fn create(&self, name: &str, bytes: &[u8]) -> anyhow::Result<bool> {
+    pub(super) async fn create(&self, name: &str, bytes: &[u8]) -> anyhow::Result<bool> {
         if !self.is_conditional.get() {
             return match self.exists(name).await? {
                 true => Ok(false),
@@ -218,7 +222,7 @@ impl Bucket {
             .await
     }
 
-    pub async fn remove(&self, name: &str) -> anyhow::Result<()> {
+    pub(super) async fn remove(&self, name: &str) -> anyhow::Result<()> {
         let path = Path::from(name);
         if !name.ends_with('/') {
             return self.delete(&path).await;

@@ -45,7 +45,7 @@ fn found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-pub fn list(dir: &Path) -> io::Result<Listing> {
+pub(crate) fn list(dir: &Path) -> io::Result<Listing> {
     let mut listing = Listing::default();
     for entry in found(fs::read_dir(dir))?.into_iter().flatten() {
         let entry = entry?;
@@ -59,7 +59,7 @@ pub fn list(dir: &Path) -> io::Result<Listing> {
     Ok(listing)
 }
 
-pub fn read(path: &Path, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read(path: &Path, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
     let Some(mut file) = found(File::open(path))? else {
         return Ok(None);
     };
@@ -74,11 +74,11 @@ pub fn read(path: &Path, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// Creates a target if it is missing. Returns true if root writes to it for another user.
-pub fn prepare(target: &Path) -> io::Result<bool> {
+pub(crate) fn prepare(target: &Path) -> io::Result<bool> {
     Ok(Dir::target(target, IfMissing::Create)?.heir.is_some())
 }
 
-pub fn put(local: &Path, target: &Path, name: &str) -> io::Result<()> {
+pub(crate) fn put(local: &Path, target: &Path, name: &str) -> io::Result<()> {
     let (dir, name) = Dir::of_file(target, name, IfMissing::Create)?;
     found(dir.unlink(name))?;
     let flags = OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -91,7 +91,7 @@ pub fn put(local: &Path, target: &Path, name: &str) -> io::Result<()> {
     dir.file.sync_all()
 }
 
-pub fn create(contents: impl Read, target: &Path, name: &str) -> io::Result<bool> {
+pub(crate) fn create(contents: impl Read, target: &Path, name: &str) -> io::Result<bool> {
     let (dir, name) = Dir::of_file(target, name, IfMissing::Create)?;
     let temporary = format!(".tmp{:016x}", codis_runtime::identity::random()?);
     let temporary = OsStr::new(&temporary);
@@ -102,7 +102,7 @@ pub fn create(contents: impl Read, target: &Path, name: &str) -> io::Result<bool
     dir.file.sync_all().and(is_new)
 }
 
-pub fn remove(target: &Path, name: &str) -> io::Result<()> {
+pub(crate) fn remove(target: &Path, name: &str) -> io::Result<()> {
     let (dir, name) = Dir::of_file(target, name, IfMissing::Fail)?;
     found(dir.remove(name))?;
     dir.file.sync_all()

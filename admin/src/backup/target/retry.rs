@@ -45,14 +45,14 @@ const ADVICE: [(&[&str], &str); 5] = [
 ];
 
 #[derive(Default)]
-pub struct Retries {
+pub(crate) struct Retries {
     has_answered: Cell<bool>,
     /// Why the last request has failed; empty if it has not.
     pub trouble: RefCell<String>,
 }
 
 /// Returns the HTTP status of an error. The library has it only as text.
-pub fn status_of(error: &Error) -> Option<u16> {
+pub(crate) fn status_of(error: &Error) -> Option<u16> {
     error
         .to_string()
         .split_once("status code: ")?
@@ -89,7 +89,7 @@ fn explain(error: &anyhow::Error) -> String {
 
 impl Retries {
     /// Runs a request that sends `bytes`. It calls its argument whenever it makes progress.
-    pub async fn run<T>(
+    pub(super) async fn run<T>(
         &self,
         bytes: usize,
         mut request: impl AsyncFnMut(&dyn Fn()) -> Result<T, Error>,

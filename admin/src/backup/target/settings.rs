@@ -24,7 +24,7 @@ const OF_PROFILE: [&[&str]; 4] = [
 /// By the name of the variable, in lower case.
 type Settings = BTreeMap<String, String>;
 
-pub fn open(bucket: &str) -> anyhow::Result<AmazonS3> {
+pub(crate) fn open(bucket: &str) -> anyhow::Result<AmazonS3> {
     let settings = read()?;
     let has = |name: &str| settings.contains_key(name);
     ensure!(

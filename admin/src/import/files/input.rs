@@ -11,7 +11,7 @@ use flate2::read::MultiGzDecoder;
 
 /// The names under which a server looks for its files.
 const SNAPSHOT: &str = "dump.rdb";
-pub const APPEND_ONLY: &str = "appendonly.aof";
+pub(crate) const APPEND_ONLY: &str = "appendonly.aof";
 /// The first RDB version that can begin an append-only file.
 const PREAMBLE_VERSION: u32 = 8;
 /// A snapshot ends with this byte and its checksum.
@@ -35,7 +35,7 @@ static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS)
 
 /// How a server must load a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub(crate) enum Format {
     /// An RDB file.
     Snapshot,
     /// Commands, with or without a snapshot before them.
@@ -43,7 +43,7 @@ pub enum Format {
 }
 
 /// Puts the data at `path` into the folder of a server.
-pub fn stage(path: &Path, folder: &Path) -> anyhow::Result<Format> {
+pub(crate) fn stage(path: &Path, folder: &Path) -> anyhow::Result<Format> {
     let parts = parts(path)?;
     if let [part] = &parts[..]
         && let Ok(part) = part.canonicalize()

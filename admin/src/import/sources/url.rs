@@ -8,7 +8,7 @@ use codis_runtime::tls::{Mode, Options};
 
 /// A server that `--from` names.
 #[derive(Debug)]
-pub struct Location {
+pub(crate) struct Location {
     pub addr: String,
     /// The logins to try there.
     pub logins: Vec<Login>,
@@ -17,7 +17,7 @@ pub struct Location {
 }
 
 /// Parses `HOST:PORT` or a URL; `auth` is the value of `--from-auth`.
-pub fn locate(item: &str, auth: &str) -> anyhow::Result<Location> {
+pub(crate) fn locate(item: &str, auth: &str) -> anyhow::Result<Location> {
     let login = |user: &str, password: &str| Login {
         user: user.to_owned(),
         password: password.to_owned(),

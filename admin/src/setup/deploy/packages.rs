@@ -12,9 +12,9 @@ use crate::setup::secrets::digest;
 use crate::setup::warn;
 
 /// Where a host keeps the uploads of one run. `/tmp` may forbid programs, or be in memory.
-pub const UPLOADS: &str = "/var/lib/codis-deploy";
+pub(crate) const UPLOADS: &str = "/var/lib/codis-deploy";
 /// Held during an installation.
-pub const LOCK: &str = "/run/codis-deploy.lock";
+pub(crate) const LOCK: &str = "/run/codis-deploy.lock";
 /// The digest of the packages, and of the versions that they have installed.
 const MARKER: &str = "/etc/codis/packages.installed";
 const VERSIONS: &str = "{ dpkg-query -W -f='${db:Status-Abbrev} ${Package} ${Version},' 'codis-*' \
@@ -23,13 +23,13 @@ const VERSIONS: &str = "{ dpkg-query -W -f='${db:Status-Abbrev} ${Package} ${Ver
 const ROOM_FACTOR: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Family {
+pub(crate) enum Family {
     Deb,
     Rpm,
 }
 
 /// The files for one family.
-pub struct Packages {
+pub(crate) struct Packages {
     pub family: Family,
     pub archive: Vec<u8>,
     pub digest: String,
@@ -37,13 +37,11 @@ pub struct Packages {
 
 /// What a host has before any change.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub(crate) struct Facts {
     pub family: Option<Family>,
     /// The digest of the packages that `deploy` has installed, unless they have changed since.
     pub installed: Option<String>,
     pub has_packages: bool,
-    /// Its `codis-admin` has the command `restart`.
-    pub has_tool: bool,
     pub free_bytes: u64,
 }
 
@@ -54,19 +52,18 @@ fn is_too_old(name: &str) -> bool {
 }
 
 impl Facts {
-    pub fn script() -> String {
+    pub(crate) fn script() -> String {
         format!(
             "command -v dpkg >/dev/null && echo deb || \
              {{ command -v rpm >/dev/null && echo rpm; }}; \
              read -r digest versions 2>/dev/null <{MARKER} && \
              [ \"$versions\" = \"$({VERSIONS})\" ] && echo installed \"$digest\"; \
              command -v codis-admin >/dev/null && echo packages; \
-             codis-admin restart --help >/dev/null 2>&1 && echo tool; \
              df -Pk /var/lib /usr | awk 'NR > 1 {{ print \"free\", $4 }}'"
         )
     }
 
-    pub fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str) -> Self {
         let has = |word: &str| text.lines().any(|it| it == word);
         let values = |key: &'static str| text.lines().filter_map(move |it| it.strip_prefix(key));
         let free = values("free ")
@@ -79,7 +76,6 @@ impl Facts {
                 .map(|it| it.1),
             installed: values("installed ").next().map(str::to_owned),
             has_packages: has("packages"),
-            has_tool: has("tool"),
             free_bytes: free.map_or(u64::MAX, |it| it.saturating_mul(1024)),
         }
     }
@@ -87,7 +83,7 @@ impl Facts {
 
 impl Packages {
     /// Returns those of each family that the folder has.
-    pub fn read(folder: &Path) -> anyhow::Result<Vec<Self>> {
+    pub(super) fn read(folder: &Path) -> anyhow::Result<Vec<Self>> {
         let shown = folder.display();
         let entries = fs::read_dir(folder).with_context(|| format!("cannot read {shown}"))?;
         let mut paths = Vec::from_iter(entries.flatten().map(|it| it.path()));
@@ -143,13 +139,13 @@ impl Packages {
         Ok(all)
     }
 
-    pub const fn room(&self) -> u64 {
+    pub(crate) const fn room(&self) -> u64 {
         self.archive.len() as u64 * ROOM_FACTOR
     }
 
     /// Returns the script that installs the archive of its standard input. The package manager
     /// writes to a file, so a lost connection does not interrupt it, and the next run waits for it.
-    pub fn script(&self, host: &Host) -> String {
+    pub(crate) fn script(&self, host: &Host) -> String {
         let install = match self.family {
             Family::Rpm => "rpm -U --oldpackage --replacepkgs ./*.rpm".to_owned(),
             Family::Deb => format!(

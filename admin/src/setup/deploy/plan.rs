@@ -14,7 +14,7 @@ use crate::spare::Kind;
 
 /// Also the value of `--output json`.
 #[derive(Debug, Default, Serialize)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub hosts: Vec<HostPlan>,
     /// What changes in the records.
     pub records: Vec<String>,
@@ -24,7 +24,7 @@ pub struct Plan {
 }
 
 #[derive(Debug, Serialize)]
-pub struct HostPlan {
+pub(crate) struct HostPlan {
     pub host: String,
     pub installs: bool,
     #[serde(flatten)]
@@ -33,7 +33,7 @@ pub struct HostPlan {
 
 impl Plan {
     /// Adds what `apply` changes in a running cluster, and the copies that empty hosts need.
-    pub fn add_records(&mut self, layout: &Layout, state: &State, steps: &[Step]) {
+    pub(crate) fn add_records(&mut self, layout: &Layout, state: &State, steps: &[Step]) {
         const FULL: &str = "in a full sync";
         let is_empty = |addr: &&String| {
             let host = (layout.cluster.hosts.iter()).find(|it| it.is_named(host_of(addr)));
@@ -54,7 +54,7 @@ impl Plan {
         self.records.extend(lines);
     }
 
-    pub fn add_restarts(&mut self, layout: &Layout, view: Option<&View>) {
+    pub(crate) fn add_restarts(&mut self, layout: &Layout, view: Option<&View>) {
         let members = self.hosts.iter().flat_map(|plan| {
             let host = layout
                 .cluster
@@ -91,7 +91,7 @@ impl Plan {
             .collect();
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         let is_idle = |it: &HostPlan| !it.installs && it.join.changes.is_empty();
         self.hosts.iter().all(is_idle) && self.records.is_empty() && self.restarts.is_empty()
     }

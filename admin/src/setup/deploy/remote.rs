@@ -13,7 +13,7 @@ use crate::output::bytes;
 use crate::setup::secrets::random;
 use crate::setup::{join, restart};
 
-pub struct Remote<'a> {
+pub(crate) struct Remote<'a> {
     pub shell: Shell<'a>,
     /// Those that it lacks.
     pub packages: Option<&'a Packages>,
@@ -25,7 +25,10 @@ pub struct Remote<'a> {
 
 impl<'a> Remote<'a> {
     /// Checks the login, and that the host has or can get the packages.
-    pub async fn open(shell: Shell<'a>, all: Option<&'a [Packages]>) -> anyhow::Result<Self> {
+    pub(super) async fn open(
+        shell: Shell<'a>,
+        all: Option<&'a [Packages]>,
+    ) -> anyhow::Result<Self> {
         let (facts, host) = (
             Facts::parse(&shell.run(&Facts::script(), Input::NONE).await?.stdout),
             shell.host.label(),
@@ -50,13 +53,13 @@ impl<'a> Remote<'a> {
         );
         Ok(Self {
             shell,
-            has_tool: Cell::new(facts.has_tool && packages.is_none()),
+            has_tool: Cell::new(facts.has_packages && packages.is_none()),
             packages,
             copy: OnceCell::new(),
         })
     }
 
-    pub fn label(&self) -> String {
+    pub(super) fn label(&self) -> String {
         self.shell.host.label()
     }
 
@@ -108,7 +111,11 @@ impl<'a> Remote<'a> {
     }
 
     /// Returns what `join` would do. Only the packages of this version can check all of that.
-    pub async fn preview(&self, bundle: &[u8], flags: &[&str]) -> anyhow::Result<join::Report> {
+    pub(crate) async fn preview(
+        &self,
+        bundle: &[u8],
+        flags: &[&str],
+    ) -> anyhow::Result<join::Report> {
         let mode = if self.has_tool.get() {
             "--dry-run"
         } else {
@@ -117,12 +124,16 @@ impl<'a> Remote<'a> {
         self.join(bundle, &[flags, &[mode]].concat()).await
     }
 
-    pub async fn join(&self, bundle: &[u8], flags: &[&str]) -> anyhow::Result<join::Report> {
+    pub(super) async fn join(&self, bundle: &[u8], flags: &[&str]) -> anyhow::Result<join::Report> {
         self.call("", &[&["join", "-"], flags].concat(), Input::Whole(bundle))
             .await
     }
 
-    pub async fn restart(&self, words: &[&str], password: &str) -> anyhow::Result<restart::Report> {
+    pub(super) async fn restart(
+        &self,
+        words: &[&str],
+        password: &str,
+    ) -> anyhow::Result<restart::Report> {
         let variables = "read -r CODIS_ADMIN_AUTH; export CODIS_ADMIN_AUTH;";
         self.call(
             variables,
@@ -132,7 +143,7 @@ impl<'a> Remote<'a> {
         .await
     }
 
-    pub async fn install(&self, packages: &Packages) -> anyhow::Result<()> {
+    pub(crate) async fn install(&self, packages: &Packages) -> anyhow::Result<()> {
         let script = packages.script(&self.shell.host);
         let installed = self
             .shell
@@ -143,13 +154,12 @@ impl<'a> Remote<'a> {
             "the packages are not installed, and no process was restarted for them:\n{}",
             installed.stderr
         );
-        let facts = Facts::parse(&self.shell.run(&Facts::script(), Input::NONE).await?.stdout);
-        self.has_tool.set(facts.has_tool);
+        self.has_tool.set(true);
         Ok(())
     }
 
     /// Deletes this run's copy. `all` includes the uploads of interrupted runs.
-    pub async fn clean_up(&self, all: bool) {
+    pub(crate) async fn clean_up(&self, all: bool) {
         let script = match self.copy.get() {
             _ if all => format!("flock -n {LOCK} rm -rf {UPLOADS}"),
             Some(copy) => format!("rm -f {copy}; rmdir {UPLOADS}"),

@@ -16,7 +16,7 @@ use crate::setup::rotation::cluster::{self, Confirmation};
 use crate::setup::warn;
 
 /// Writes the bundles that an interrupted run has not written for its next round.
-pub fn repair(folder: &Folder) -> anyhow::Result<()> {
+pub(crate) fn repair(folder: &Folder) -> anyhow::Result<()> {
     if !folder.state()?.rotation.is_interrupted {
         return Ok(());
     }

@@ -27,7 +27,7 @@ const MARK: &str = "codis-deploy-begins";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const PROGRESS: &str = "codis-admin: ";
 
-pub struct Shell<'a> {
+pub(crate) struct Shell<'a> {
     pub host: Host,
     command: &'a Deploy,
     /// This machine is the host, and needs no `ssh`.
@@ -36,17 +36,17 @@ pub struct Shell<'a> {
 
 /// The standard input of a script.
 #[derive(Clone, Copy)]
-pub enum Input<'a> {
+pub(crate) enum Input<'a> {
     Whole(&'a [u8]),
     /// It ends only with the connection, so the script can notice an interruption.
     Open(&'a [u8]),
 }
 
 impl Input<'_> {
-    pub const NONE: Self = Self::Whole(&[]);
+    pub(crate) const NONE: Self = Self::Whole(&[]);
 }
 
-pub struct Output {
+pub(crate) struct Output {
     pub is_success: bool,
     pub stdout: String,
     /// Without the lines of progress.
@@ -55,7 +55,7 @@ pub struct Output {
 
 /// The host may come back.
 #[derive(Debug)]
-pub struct Unreachable(String);
+pub(crate) struct Unreachable(String);
 
 impl fmt::Display for Unreachable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -66,7 +66,7 @@ impl fmt::Display for Unreachable {
 impl std::error::Error for Unreachable {}
 
 impl<'a> Shell<'a> {
-    pub fn new(host: Host, command: &'a Deploy) -> Self {
+    pub(super) fn new(host: Host, command: &'a Deploy) -> Self {
         Self {
             is_local: has_address(&host),
             host,
@@ -99,7 +99,7 @@ impl<'a> Shell<'a> {
     }
 
     /// Runs one line of `sh`. Secrets belong into `input`. The progress of `codis-admin` is shown.
-    pub async fn run(&self, script: &str, input: Input<'_>) -> anyhow::Result<Output> {
+    pub(super) async fn run(&self, script: &str, input: Input<'_>) -> anyhow::Result<Output> {
         let mut child = self
             .process(script)
             .spawn()
@@ -154,7 +154,7 @@ fn as_root(script: &str) -> [String; 5] {
 }
 
 /// Returns the line that a shell splits into these words.
-pub fn line(words: &[impl AsRef<str>]) -> String {
+pub(crate) fn line(words: &[impl AsRef<str>]) -> String {
     Vec::from_iter(words.iter().map(|it| shell_word(it.as_ref()))).join(" ")
 }
 

@@ -16,7 +16,7 @@ use crate::setup::layout::Layout;
 use crate::setup::rotation::Password;
 use crate::setup::secrets::Secret;
 
-pub const ALERT_SCRIPT: &str = "/usr/lib/codis/scripts/codis-alert";
+pub(crate) const ALERT_SCRIPT: &str = "/usr/lib/codis/scripts/codis-alert";
 /// The directives that follow the word `sentinel`.
 const OF_SENTINEL: [&str; 3] = [
     "announce-hostnames",

@@ -21,7 +21,7 @@ use crate::setup::{refuse, warn};
 use crate::verbose_client::is_locked;
 
 /// Returns what the cluster has answered. `after` then follows its revision.
-pub async fn run(
+pub(crate) async fn run(
     folder: &Folder,
     before: &Content,
     after: &mut Content,

@@ -11,14 +11,14 @@ use crate::setup::layout::Machine;
 
 /// `ADDRESS`, `NAME` or `NAME=ADDRESS`, and `@ZONE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
+pub(super) struct Named {
     name: Option<String>,
     address: Option<Ipv4Addr>,
     zone: Option<String>,
 }
 
 impl Named {
-    pub fn parse(text: &str) -> anyhow::Result<Self> {
+    pub(super) fn parse(text: &str) -> anyhow::Result<Self> {
         let (host, zone) = match text.split_once('@') {
             Some((host, zone)) => (host, Some(zone.to_owned())),
             None => (text, None),
@@ -52,24 +52,24 @@ impl Named {
     }
 
     /// Returns the host that has this name and this address.
-    pub fn find<'a>(&self, cluster: &'a Cluster) -> Option<&'a Host> {
+    pub(super) fn find<'a>(&self, cluster: &'a Cluster) -> Option<&'a Host> {
         cluster.hosts.iter().find(|host| {
             self.address.is_none_or(|it| it == host.address)
                 && (self.name.is_none() || self.name == host.name)
         })
     }
 
-    pub const fn address(&self) -> Option<Ipv4Addr> {
+    pub(crate) const fn address(&self) -> Option<Ipv4Addr> {
         self.address
     }
 
-    pub fn zone(&self) -> Option<&String> {
+    pub(crate) fn zone(&self) -> Option<&String> {
         self.zone.as_ref()
     }
 }
 
 /// Finds the address of each host. `known` are those of other hosts of the cluster.
-pub fn resolve(hosts: &[Named], known: &[Ipv4Addr]) -> anyhow::Result<Vec<Machine>> {
+pub(crate) fn resolve(hosts: &[Named], known: &[Ipv4Addr]) -> anyhow::Result<Vec<Machine>> {
     let found = hosts.iter().map(|host| match (host.address, &host.name) {
         (None, Some(name)) => look_up(name),
         (address, _) => Ok(address),

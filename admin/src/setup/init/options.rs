@@ -18,7 +18,7 @@ use crate::setup::refuse;
 const DATA_DEFAULT: ByteSize = ByteSize::from_mib(1024);
 const HOSTS_MAX: usize = 256;
 
-pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
+pub(crate) fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
     ensure!(
         !command.hosts.is_empty() && !command.confirm_ca,
         "there is no folder {}. For a new cluster, name its hosts too. Otherwise run this beside \
@@ -71,7 +71,7 @@ pub fn new_layout(command: &Init, folder: &Path) -> anyhow::Result<Layout> {
 }
 
 /// Changes an existing layout. Returns the host that it has replaced.
-pub fn change(
+pub(crate) fn change(
     command: &Init,
     layout: &mut Layout,
     state: &mut State,

@@ -23,7 +23,11 @@ use crate::setup::{Access, UNCHANGED, warn, write_file};
 const WHERE: &str = "run --recover as root, on a host that has a dashboard and a proxy";
 
 /// Returns the content of a lost folder. No host has the keys of the CAs.
-pub async fn content(command: &Init, common: &Common, today: Date) -> anyhow::Result<Content> {
+pub(crate) async fn content(
+    command: &Init,
+    common: &Common,
+    today: Date,
+) -> anyhow::Result<Content> {
     let mut layout = Layout::of(&file::load(DESCRIPTION).context(WHERE)?)?;
     let mut secrets = of_host(&layout)?;
     let record = Record::load().context(WHERE)?;
@@ -92,7 +96,7 @@ pub async fn content(command: &Init, common: &Common, today: Date) -> anyhow::Re
 }
 
 /// Lets `deploy` reach the hosts before they trust the new CA.
-pub fn borrow_identity(folder: &Folder, layout: &Layout) -> anyhow::Result<()> {
+pub(crate) fn borrow_identity(folder: &Folder, layout: &Layout) -> anyhow::Result<()> {
     let file = folder.borrowed_identity();
     if !layout.cluster.uses_tls || file.exists() {
         return Ok(());
@@ -147,7 +151,7 @@ fn local_files(state: &State, secrets: &Secrets) -> Vec<(Secret, String)> {
 }
 
 /// Puts the stored description into the folder, and keeps what it replaces as `FILE.old`.
-pub async fn fetch(folder: &Folder, common: &Common) -> anyhow::Result<()> {
+pub(crate) async fn fetch(folder: &Folder, common: &Common) -> anyhow::Result<()> {
     let ask = async {
         let (cluster, password) = (folder.layout()?.cluster, folder.log_in()?);
         let asked = Running::ask(&cluster, &password, common).await.context(

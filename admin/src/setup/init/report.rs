@@ -27,7 +27,7 @@ If two hosts with etcd are lost, continue with \"Two lost hosts\" in docs/runboo
    Only then finish here:";
 
 /// What the operator does next.
-pub enum Next {
+pub(crate) enum Next {
     Create,
     /// These hosts get other files.
     Change(Vec<Host>),
@@ -47,7 +47,7 @@ pub enum Next {
 
 /// Also the value of `--output json`.
 #[derive(Serialize)]
-pub struct Report {
+pub(crate) struct Report {
     name: String,
     groups: usize,
     /// `sharded`, `unsharded` or `pinned`.
@@ -85,7 +85,7 @@ struct Step {
 }
 
 impl Report {
-    pub fn new(folder: &Folder, content: &Content, next: Next, today: Date) -> Self {
+    pub(super) fn new(folder: &Folder, content: &Content, next: Next, today: Date) -> Self {
         let (layout, cluster) = (&content.layout, &content.layout.cluster);
         let keeps_old = content.state.unconfirmed_ca.is_some();
         let issued = authorities(cluster)
@@ -128,7 +128,7 @@ impl Report {
         }
     }
 
-    pub fn answer(&self) -> anyhow::Result<Answer> {
+    pub(crate) fn answer(&self) -> anyhow::Result<Answer> {
         let notes = self
             .warnings
             .iter()

@@ -11,12 +11,12 @@ use crate::setup::folder::Folder;
 use crate::setup::rotation::cluster::{self, Confirmation};
 use crate::setup::warn;
 
-pub const fn is_asked(command: &Init) -> bool {
+pub(crate) const fn is_asked(command: &Init) -> bool {
     command.rotate.is_some() || command.finish.is_some() || !command.advance.is_empty()
 }
 
 /// Changes the passwords in `content`. The caller stores them.
-pub async fn run(
+pub(crate) async fn run(
     folder: &Folder,
     content: &mut Content,
     command: &Init,

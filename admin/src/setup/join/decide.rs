@@ -26,7 +26,7 @@ const CURRENT_BUNDLE: &str = "run `codis-admin init` with the cluster's current 
 
 /// What this host and the others show.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// `--new`.
     pub is_new: bool,
     /// A join has completed here.
@@ -50,7 +50,7 @@ pub struct Facts {
 
 /// How this host's member of etcd starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Admission {
+pub(crate) enum Admission {
     /// The host has no member, or the member has its data.
     Unneeded,
     /// As one of the first members.
@@ -69,7 +69,7 @@ pub enum Admission {
 }
 
 impl Admission {
-    pub fn changes(&self) -> Vec<String> {
+    pub(super) fn changes(&self) -> Vec<String> {
         match self {
             Self::Unneeded | Self::Resume => Vec::new(),
             Self::Found => vec!["create a member of a new etcd".to_owned()],
@@ -84,7 +84,7 @@ impl Admission {
 }
 
 /// Returns why the bundle does not fit what this host has joined.
-pub fn mismatch(
+pub(crate) fn mismatch(
     bundle: &Bundle,
     installation: &Installation,
     record: &Record,
@@ -153,7 +153,7 @@ pub fn mismatch(
 }
 
 /// Returns true if an edited file lacks a password that `file` has, or still has an ended one.
-pub fn lacks_passwords(file: &File, edited: &[u8], secrets: &Secrets) -> bool {
+pub(crate) fn lacks_passwords(file: &File, edited: &[u8], secrets: &Secrets) -> bool {
     let edited = String::from_utf8_lossy(edited);
     let mut all = Password::ALL.into_iter().flat_map(|it| secrets.known(it));
     let is_extra = Secret::EXTRAS.iter().any(|it| it.on_host() == file.path);
@@ -161,7 +161,7 @@ pub fn lacks_passwords(file: &File, edited: &[u8], secrets: &Secrets) -> bool {
 }
 
 /// Refuses a bundle whose folder lacks a change that this host has joined.
-pub fn check_joined(bundle: &Bundle, record: &Record) -> anyhow::Result<()> {
+pub(crate) fn check_joined(bundle: &Bundle, record: &Record) -> anyhow::Result<()> {
     let Some(joined) = &record.revision else {
         return Ok(());
     };
@@ -178,7 +178,10 @@ pub fn check_joined(bundle: &Bundle, record: &Record) -> anyhow::Result<()> {
 }
 
 /// Refuses a bundle that lacks a change of the stored description.
-pub fn check_stored(bundle: &Bundle, stored: Option<&StoredDescription>) -> anyhow::Result<()> {
+pub(crate) fn check_stored(
+    bundle: &Bundle,
+    stored: Option<&StoredDescription>,
+) -> anyhow::Result<()> {
     let Some(stored) = stored else {
         return Ok(());
     };
@@ -198,7 +201,7 @@ pub fn check_stored(bundle: &Bundle, stored: Option<&StoredDescription>) -> anyh
 }
 
 /// Decides whether the host may start its processes, and how its member of etcd starts.
-pub fn admit(bundle: &Bundle, facts: &Facts) -> anyhow::Result<Admission> {
+pub(crate) fn admit(bundle: &Bundle, facts: &Facts) -> anyhow::Result<Admission> {
     let has_etcd = bundle.host.has(Role::Etcd);
     if let Some(members) = &facts.members {
         check_members(bundle, facts, members)?;

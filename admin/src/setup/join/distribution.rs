@@ -38,7 +38,7 @@ const LOOKS: [&str; 9] = [
 const ETCD_TRIES: u32 = 5;
 
 /// Returns the ports that a unit has with its packaged settings.
-pub fn ports(unit: &str) -> &'static [u16] {
+pub(crate) fn ports(unit: &str) -> &'static [u16] {
     match unit {
         ETCD_UNIT => &[ETCD_PORT, ETCD_PEER_PORT],
         _ => &[REDIS_PORT],
@@ -47,7 +47,7 @@ pub fn ports(unit: &str) -> &'static [u16] {
 
 /// What `join` does to those units.
 #[derive(Default)]
-pub struct Distribution {
+pub(crate) struct Distribution {
     /// They run, unused.
     pub to_disable: Vec<String>,
     /// They could take the port of a server at a later boot.
@@ -56,7 +56,7 @@ pub struct Distribution {
     pub problems: Vec<String>,
 }
 
-pub async fn examine(bundle: &Bundle, record: &Record) -> anyhow::Result<Distribution> {
+pub(crate) async fn examine(bundle: &Bundle, record: &Record) -> anyhow::Result<Distribution> {
     let mut found = Distribution::default();
     let needs_port = (bundle.layout.wanted.server_ports(&bundle.host)).contains(&REDIS_PORT);
     let units = systemd::show(&REDIS_UNITS)?;

@@ -15,7 +15,7 @@ use crate::setup::secrets::{Secret, digest, normalized};
 
 /// What happens to one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     Same,
     Write,
     /// The folder has all its edits, so it is set aside and written.
@@ -30,21 +30,21 @@ pub enum Action {
 
 /// A key and its value, whatever their spelling in the file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Setting {
+pub(crate) struct Setting {
     pub key: String,
     pub value: String,
 }
 
 /// What the host has at the path of a file.
 #[derive(Clone, Copy)]
-pub struct Present<'a> {
+pub(crate) struct Present<'a> {
     pub bytes: &'a [u8],
     /// `FILE.new` exists.
     pub is_offered: bool,
 }
 
 impl Action {
-    pub const fn writes(self) -> bool {
+    pub(crate) const fn writes(self) -> bool {
         matches!(self, Self::Write | Self::Adopt)
     }
 }
@@ -57,7 +57,7 @@ impl Setting {
         }
     }
 
-    pub fn digest(&self) -> String {
+    pub(super) fn digest(&self) -> String {
         format!(
             "{:.16}",
             digest(format!("{}\n{}", self.key, self.value).as_bytes())
@@ -66,7 +66,7 @@ impl Setting {
 }
 
 /// Returns the settings of a file. Those of an unknown format are its lines, with empty keys.
-pub fn settings(path: &str, bytes: &[u8]) -> BTreeSet<Setting> {
+pub(crate) fn settings(path: &str, bytes: &[u8]) -> BTreeSet<Setting> {
     let text = Text::decode(bytes).lossy();
     if let Some(table) = DeTable::parse(&text)
         .ok()
@@ -121,7 +121,7 @@ fn variable(line: &str) -> Vec<Setting> {
     flags.map(|it| Setting::new(it.0, it.1)).collect()
 }
 
-pub fn digests(path: &str, text: &str) -> BTreeSet<String> {
+pub(crate) fn digests(path: &str, text: &str) -> BTreeSet<String> {
     settings(path, text.as_bytes())
         .iter()
         .map(Setting::digest)
@@ -129,7 +129,7 @@ pub fn digests(path: &str, text: &str) -> BTreeSet<String> {
 }
 
 /// Returns the keys in which an operator's version differs from all that `join` would write.
-pub fn edited_keys(file: &File, present: &[u8], record: &Record) -> BTreeSet<String> {
+pub(crate) fn edited_keys(file: &File, present: &[u8], record: &Record) -> BTreeSet<String> {
     let (own, new) = (
         settings(&file.path, present),
         settings(&file.path, file.text.as_bytes()),
@@ -146,7 +146,7 @@ pub fn edited_keys(file: &File, present: &[u8], record: &Record) -> BTreeSet<Str
     added.chain(deleted).map(|it| it.key.clone()).collect()
 }
 
-pub fn action(file: &File, present: Option<Present<'_>>, record: &Record) -> Action {
+pub(crate) fn action(file: &File, present: Option<Present<'_>>, record: &Record) -> Action {
     let Some(Present { bytes, is_offered }) = present else {
         return Action::Write;
     };
@@ -187,7 +187,7 @@ pub fn action(file: &File, present: Option<Present<'_>>, record: &Record) -> Act
 }
 
 /// Says where the edits of a file belong in the folder.
-pub fn advice(path: &str, keys: &BTreeSet<String>) -> String {
+pub(crate) fn advice(path: &str, keys: &BTreeSet<String>) -> String {
     if let Some(extra) = Secret::EXTRAS.into_iter().find(|it| it.on_host() == path) {
         return format!("copy it into the folder as {}", extra.file_name());
     }
@@ -208,6 +208,9 @@ pub fn advice(path: &str, keys: &BTreeSet<String>) -> String {
         }
         "maxmemory" => Some("set maxmemory in [cluster] of cluster.toml".to_owned()),
         "CODIS_SERVER_PROGRAM" => Some("set `program` in [server] of cluster.toml".to_owned()),
+        _ if key.starts_with("CODIS_") || key == "sentinel sentinel-pass" => {
+            Some(format!("delete {key}, because the bundle sets it"))
+        }
         _ if key.starts_with("AWS_") => Some(format!("put {key} into bucket.env in the folder")),
         _ if key.is_empty() || table.is_empty() => None,
         _ => Some(format!("move {key} into [{table}] of cluster.toml")),

@@ -10,12 +10,12 @@ const COMPANION: &str = "/codis-server-start";
 
 /// Whether two files differ, by their devices and inodes. All servers of a host share theirs.
 #[derive(Default)]
-pub struct Compared(BTreeMap<[(u64, u64); 2], bool>);
+pub(crate) struct Compared(BTreeMap<[(u64, u64); 2], bool>);
 
 impl Compared {
     /// Returns true if a restart would run another program. `server` is that of a server, whose
     /// companion counts too.
-    pub fn is_replaced(&mut self, pid: u32, server: Option<&str>) -> bool {
+    pub(crate) fn is_replaced(&mut self, pid: u32, server: Option<&str>) -> bool {
         let Some(origin) = origin(pid) else {
             return false;
         };

@@ -25,7 +25,7 @@ use crate::setup::remove_file;
 use crate::setup::running::Running;
 use crate::setup::secrets::{Secret, Secrets, digest};
 
-pub const PROXY_FILE: &str = "/etc/codis/proxy.toml";
+pub(crate) const PROXY_FILE: &str = "/etc/codis/proxy.toml";
 /// The units of the programs that can leave a host, by a file of theirs.
 const PROGRAMS: [(&str, &[&str]); 5] = [
     (
@@ -44,7 +44,7 @@ const PROGRAMS: [(&str, &[&str]); 5] = [
 ];
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Former {
+pub(crate) struct Former {
     pub units: Vec<String>,
     pub files: Vec<String>,
     /// The ports of the servers that end.
@@ -55,7 +55,7 @@ pub struct Former {
 
 impl Former {
     /// `in_use` are the servers of the records, if they are known.
-    pub fn of(
+    pub(super) fn of(
         record: &Record,
         installation: &Installation,
         host: &Host,
@@ -90,7 +90,7 @@ impl Former {
     }
 
     /// Leaves out the units that are off already.
-    pub fn narrow(mut self) -> anyhow::Result<Self> {
+    pub(crate) fn narrow(mut self) -> anyhow::Result<Self> {
         let states = systemd::show(&Vec::from_iter(self.units.iter().map(String::as_str)))?;
         let mut states = states.iter();
         (self.units).retain(|_| {
@@ -101,11 +101,11 @@ impl Former {
         Ok(self)
     }
 
-    pub fn has_proxy(&self) -> bool {
+    pub(crate) fn has_proxy(&self) -> bool {
         self.files.iter().any(|it| it == PROXY_FILE)
     }
 
-    pub fn changes(&self) -> Vec<String> {
+    pub(super) fn changes(&self) -> Vec<String> {
         let stopped = self.units.iter().map(|it| format!("stop {it}"));
         let proxy = self
             .has_proxy()
@@ -117,7 +117,11 @@ impl Former {
     }
 
     /// Stops the units, and then removes the proxy's record, which a running one would renew.
-    pub async fn stop(&self, bundle: &Bundle, dashboard: Option<&Dashboard>) -> anyhow::Result<()> {
+    pub(super) async fn stop(
+        &self,
+        bundle: &Bundle,
+        dashboard: Option<&Dashboard>,
+    ) -> anyhow::Result<()> {
         for unit in &self.units {
             systemctl(&["disable", "--now", unit])?;
         }
@@ -157,7 +161,7 @@ impl Former {
     }
 
     /// Returns the files that have edits, and so stay.
-    pub fn edited(&self, record: &Record) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn edited(&self, record: &Record) -> anyhow::Result<Vec<String>> {
         let mut kept = Vec::new();
         for path in &self.files {
             let is_written = |bytes: &Vec<u8>| {
@@ -175,7 +179,7 @@ impl Former {
 }
 
 /// Deletes a file with its copies. One of a package gets its shipped text again.
-pub fn delete(path: &str) -> anyhow::Result<()> {
+pub(crate) fn delete(path: &str) -> anyhow::Result<()> {
     remove_file(format!("{path}{OFFERED}"))?;
     remove_file(format!("{path}{ADOPTED}"))?;
     match packaged(path).filter(|_| Path::new(path).exists()) {
@@ -185,7 +189,7 @@ pub fn delete(path: &str) -> anyhow::Result<()> {
 }
 
 /// The last `join` of a removed host.
-pub struct Leave {
+pub(crate) struct Leave {
     former: Former,
     record: Record,
     dashboard: Option<Dashboard>,
@@ -194,7 +198,7 @@ pub struct Leave {
 }
 
 impl Leave {
-    pub async fn check(bundle: &Bundle, common: &Common) -> anyhow::Result<Self> {
+    pub(super) async fn check(bundle: &Bundle, common: &Common) -> anyhow::Result<Self> {
         let (record, cluster) = (Record::load()?, &bundle.layout.cluster);
         let (mut secrets, mut dashboard, mut peers) = (Secrets::default(), None, None);
         for secret in [Secret::Sentinel, Secret::Admin] {
@@ -249,12 +253,12 @@ impl Leave {
         })
     }
 
-    pub fn changes(&self) -> Vec<String> {
+    pub(super) fn changes(&self) -> Vec<String> {
         let unmasked = self.record.masked.iter().map(|it| format!("unmask {it}"));
         self.former.changes().into_iter().chain(unmasked).collect()
     }
 
-    pub async fn run(&self, bundle: &Bundle) -> anyhow::Result<()> {
+    pub(super) async fn run(&self, bundle: &Bundle) -> anyhow::Result<()> {
         self.former.stop(bundle, self.dashboard.as_ref()).await?;
         self.former.files.iter().try_for_each(|it| delete(it))?;
         for unit in &self.record.masked {

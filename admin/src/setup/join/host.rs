@@ -25,13 +25,13 @@ use crate::setup::description::port_of;
 use crate::setup::files::{ETCD_UNIT, Installation, PROXY_UNIT, SERVER_VARIABLES, etcd_data};
 use crate::setup::layout::Layout;
 
-pub const STATE: &str = "/var/lib/codis";
+pub(crate) const STATE: &str = "/var/lib/codis";
 /// The data of the servers that have ended.
-pub const REMOVED: &str = "/var/lib/codis/removed";
+pub(crate) const REMOVED: &str = "/var/lib/codis/removed";
 const REDIS_MIN: [u32; 2] = [6, 2];
 
 /// The ids of the owners of files.
-pub struct Accounts {
+pub(crate) struct Accounts {
     pub codis: u32,
     pub codis_group: u32,
     /// The user, if the host gets a member of etcd.
@@ -39,7 +39,7 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    pub fn read(has_etcd: bool) -> anyhow::Result<Self> {
+    pub(crate) fn read(has_etcd: bool) -> anyhow::Result<Self> {
         let id = |flag: &str, account: &str, package: &str| {
             let id = printed("id", &[flag, account]).and_then(|it| it.trim().parse().ok());
             id.with_context(|| format!("the account {account} is missing: install {package}"))
@@ -60,7 +60,7 @@ fn printed(program: &str, arguments: &[&str]) -> Option<String> {
 }
 
 /// Returns `None` if the file does not exist.
-pub fn read(path: &str) -> anyhow::Result<Option<Vec<u8>>> {
+pub(crate) fn read(path: &str) -> anyhow::Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -69,7 +69,7 @@ pub fn read(path: &str) -> anyhow::Result<Option<Vec<u8>>> {
 }
 
 /// Creates a folder in memory that only root can read.
-pub fn private_folder() -> anyhow::Result<TempDir> {
+pub(crate) fn private_folder() -> anyhow::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
     let builder = builder
         .prefix("codis-join")
@@ -79,7 +79,7 @@ pub fn private_folder() -> anyhow::Result<TempDir> {
 
 /// A socket that is connected to an address of this machine sends from that address. Binding to it
 /// would prove nothing under `ip_nonlocal_bind`. No packet is sent.
-pub fn has_address(host: &Host) -> bool {
+pub(crate) fn has_address(host: &Host) -> bool {
     let source = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect((host.address, 9))?;
@@ -91,7 +91,7 @@ pub fn has_address(host: &Host) -> bool {
             && UdpSocket::bind((host.address, 0)).is_ok())
 }
 
-pub fn check_address(bundle: &Bundle) -> anyhow::Result<()> {
+pub(crate) fn check_address(bundle: &Bundle) -> anyhow::Result<()> {
     if has_address(&bundle.host) {
         return Ok(());
     }
@@ -112,7 +112,7 @@ pub fn check_address(bundle: &Bundle) -> anyhow::Result<()> {
     bail!("the bundle is for {address}, which is no address of this host: {advice}")
 }
 
-pub fn check_dates(identity: PathBuf) -> anyhow::Result<()> {
+pub(crate) fn check_dates(identity: PathBuf) -> anyhow::Result<()> {
     let options = tls::Options {
         redis: Mode::On,
         cert_file: Some(identity.clone()),
@@ -130,18 +130,18 @@ fn has_entries(folder: &Path) -> bool {
     fs::read_dir(folder).is_ok_and(|mut it| it.next().is_some())
 }
 
-pub fn has_etcd_data(layout: &Layout) -> bool {
+pub(crate) fn has_etcd_data(layout: &Layout) -> bool {
     let entries = fs::read_dir(format!("{}/member/wal", etcd_data(layout)));
     let mut entries = entries.into_iter().flatten().flatten();
     entries.any(|it| it.path().extension().is_some_and(|it| it == "wal"))
 }
 
-pub fn has_server_data(addr: &str) -> bool {
+pub(crate) fn has_server_data(addr: &str) -> bool {
     has_entries(Path::new(&format!("{STATE}/server-{}", port_of(addr))))
 }
 
 /// Describes the settings and the data that no join for this cluster has made.
-pub fn foreign_data(
+pub(crate) fn foreign_data(
     bundle: &Bundle,
     record: &Record,
     actions: &BTreeMap<String, Action>,
@@ -168,7 +168,7 @@ pub fn foreign_data(
 
 /// Describes the ports that other processes have. The units `to_disable` will free theirs, but
 /// they listen only on loopback.
-pub fn used_ports(
+pub(crate) fn used_ports(
     host: &Host,
     installation: &Installation,
     units: &Units,
@@ -208,7 +208,10 @@ pub fn used_ports(
 }
 
 /// Checks the memory and the server program, if a server gets a new file.
-pub fn unfit_for_servers(bundle: &Bundle, actions: &BTreeMap<String, Action>) -> Vec<String> {
+pub(crate) fn unfit_for_servers(
+    bundle: &Bundle,
+    actions: &BTreeMap<String, Action>,
+) -> Vec<String> {
     let mut written = actions.iter().filter(|it| it.1.writes());
     if !written.any(|it| it.0.starts_with("/etc/codis/server/") || it.0 == SERVER_VARIABLES) {
         return Vec::new();
@@ -248,7 +251,7 @@ fn memory() -> u64 {
 }
 
 /// The version of a server's program.
-pub struct Version {
+pub(crate) struct Version {
     number: [u32; 2],
     is_valkey: bool,
 }
@@ -264,7 +267,7 @@ impl Version {
         })
     }
 
-    pub fn abilities(&self) -> Abilities {
+    pub(crate) fn abilities(&self) -> Abilities {
         let field = if self.is_valkey {
             "valkey_version"
         } else {
@@ -285,7 +288,7 @@ fn server_programs(bundle: &Bundle) -> Vec<String> {
     named.unwrap_or_else(|| vec!["redis-server".to_owned(), "valkey-server".to_owned()])
 }
 
-pub fn server_program(bundle: &Bundle) -> Option<(String, Version)> {
+pub(crate) fn server_program(bundle: &Bundle) -> Option<(String, Version)> {
     server_programs(bundle).into_iter().find_map(|program| {
         let version = Version::parse(&program, &printed(&program, &["--version"])?)?;
         Some((program, version))
@@ -293,7 +296,7 @@ pub fn server_program(bundle: &Bundle) -> Option<(String, Version)> {
 }
 
 /// Creates the folder of the backups, unless it exists.
-pub fn create_target(bundle: &Bundle, accounts: &Accounts) -> anyhow::Result<()> {
+pub(crate) fn create_target(bundle: &Bundle, accounts: &Accounts) -> anyhow::Result<()> {
     let backup = bundle.layout.cluster.backup.iter();
     let mut own =
         backup.filter(|it| bundle.layout.follows_backup(&bundle.host) && !it.is_in_bucket());

@@ -14,7 +14,7 @@ use crate::setup::running::ANSWER_MAX;
 use crate::setup::secrets::{Secret, Secrets};
 
 /// Describes the edited files that would keep other passwords than those of a rotation.
-pub fn unmerged(survey: &Survey) -> Vec<String> {
+pub(crate) fn unmerged(survey: &Survey) -> Vec<String> {
     let files = survey.installation.files.iter();
     let kept = files.filter(|it| survey.actions[&it.path] == Action::Keep);
     let stale = kept.filter(|file| {
@@ -31,7 +31,7 @@ pub fn unmerged(survey: &Survey) -> Vec<String> {
 }
 
 /// The files have these passwords already, so a process that restarts meanwhile gets them too.
-pub async fn set(survey: &Survey) -> anyhow::Result<()> {
+pub(crate) async fn set(survey: &Survey) -> anyhow::Result<()> {
     let (host, secrets) = (&survey.bundle.host, &survey.bundle.secrets);
     let wanted = &survey.bundle.layout.wanted;
     if let Some(addr) = wanted.sentinel_port(host).map(|it| host.addr(it)) {

@@ -30,7 +30,7 @@ use crate::setup::secrets::Secret;
 
 const PROBES_AT_ONCE: usize = 64;
 
-pub struct Peers {
+pub(crate) struct Peers {
     /// The other members, if this host has one.
     pub etcd: Option<Etcd>,
     /// The certificates of the bundle, which the host does not have yet.
@@ -39,7 +39,7 @@ pub struct Peers {
 
 impl Peers {
     /// Also sets the TLS policy of this process.
-    pub fn new(bundle: &Bundle) -> anyhow::Result<Self> {
+    pub(super) fn new(bundle: &Bundle) -> anyhow::Result<Self> {
         let cluster = &bundle.layout.cluster;
         let files = host::private_folder()?;
         let file = |secret: Secret| -> anyhow::Result<PathBuf> {
@@ -70,7 +70,7 @@ impl Peers {
         })
     }
 
-    pub async fn ask(
+    pub(crate) async fn ask(
         &self,
         bundle: &Bundle,
         record: &Record,
@@ -151,7 +151,7 @@ async fn ask_sentinels(bundle: &Bundle, facts: &mut Facts) -> anyhow::Result<()>
 }
 
 /// Refuses a first proxy without users beside others that have some, as their hosts' edits.
-pub async fn check_users(bundle: &Bundle, common: &Common) -> anyhow::Result<()> {
+pub(crate) async fn check_users(bundle: &Bundle, common: &Common) -> anyhow::Result<()> {
     let (secrets, cluster) = (&bundle.secrets, &bundle.layout.cluster);
     if !bundle.host.has(Role::Proxy) || secrets.get(Secret::Users).is_some() {
         return Ok(());

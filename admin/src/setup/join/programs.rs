@@ -25,7 +25,7 @@ const LINES_SHOWN: usize = 6;
 
 /// Describes the files that a program refuses. `has_joined` adds the check of a bucket, which must
 /// not delay the replacement of a host.
-pub fn check(
+pub(crate) fn check(
     bundle: &Bundle,
     installation: &Installation,
     actions: &BTreeMap<String, Action>,

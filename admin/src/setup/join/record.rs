@@ -16,7 +16,7 @@ use crate::setup::files::{Installation, packaged};
 use crate::setup::secrets::digest;
 use crate::setup::{Access, write_file};
 
-pub const FILE: &str = "/etc/codis/joined.json";
+pub(crate) const FILE: &str = "/etc/codis/joined.json";
 /// The versions of a file that count as written by `join`. Each interrupted run can add one.
 const DIGESTS_MAX: usize = 32;
 
@@ -33,7 +33,7 @@ const LATER_KEYS: [&str; 6] = [
 /// The default is that of a host that has never joined.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Record {
+pub(crate) struct Record {
     /// The cluster.
     pub name: Option<String>,
     pub address: Option<Ipv4Addr>,
@@ -58,27 +58,27 @@ pub struct Record {
 }
 
 impl Record {
-    pub fn load() -> anyhow::Result<Self> {
+    pub(crate) fn load() -> anyhow::Result<Self> {
         let Some(text) = host::read(FILE)? else {
             return Ok(Self::default());
         };
         serde_json::from_slice(&text).with_context(|| format!("{FILE} is damaged: restore it"))
     }
 
-    pub fn store(&self) -> anyhow::Result<()> {
+    pub(crate) fn store(&self) -> anyhow::Result<()> {
         let text = serde_json::to_string_pretty(self)? + "\n";
         write_file(Path::new(FILE), text.as_bytes(), Access::PRIVATE)
     }
 
     /// Returns the digests of the settings with which an edited file has begun.
-    pub fn base(&self, path: &str) -> BTreeSet<String> {
+    pub(crate) fn base(&self, path: &str) -> BTreeSet<String> {
         let written = self.settings.get(path).cloned();
         written.unwrap_or_else(|| digests(path, packaged(path).unwrap_or_default()))
     }
 
     /// Migrates a record of version 0.5, which lacks the settings. `earlier` has the files of its
     /// description.
-    pub fn learn(&mut self, earlier: &Installation) {
+    pub(crate) fn learn(&mut self, earlier: &Installation) {
         for file in earlier
             .files
             .iter()
@@ -99,7 +99,7 @@ impl Record {
     }
 
     /// Adds a version of a file that `join` may overwrite.
-    pub fn note_version(&mut self, path: &str, bytes: &[u8]) {
+    pub(crate) fn note_version(&mut self, path: &str, bytes: &[u8]) {
         let (new, digests) = (
             digest(bytes),
             self.files.entry(path.to_owned()).or_default(),
@@ -111,7 +111,7 @@ impl Record {
 
     /// Returns the record that knows the files of `installation` too.
     #[must_use]
-    pub fn before_writing(
+    pub(crate) fn before_writing(
         &self,
         bundle: &Bundle,
         installation: &Installation,

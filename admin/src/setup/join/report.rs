@@ -19,7 +19,7 @@ const FORMER_SERVER: &str = "the description no longer has the server at port";
 /// Also the value of `--output json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Report {
+pub(crate) struct Report {
     dry_run: bool,
     /// A join had completed here before this one.
     pub has_joined: bool,
@@ -36,7 +36,7 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn new(changes: Vec<String>, dry_run: bool) -> Self {
+    pub(crate) fn new(changes: Vec<String>, dry_run: bool) -> Self {
         Self {
             dry_run,
             changes,
@@ -76,12 +76,12 @@ impl Report {
     }
 
     /// Iterates over the notes that are not about the steps which `deploy` takes itself.
-    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
         let is_step = |it: &&String| it.starts_with(UNCHANGED) || it.starts_with(FORMER_SERVER);
         self.notes.iter().filter(move |it| !is_step(it))
     }
 
-    pub const fn is_done(&self) -> bool {
+    pub(crate) const fn is_done(&self) -> bool {
         self.merge.is_empty()
     }
 
@@ -145,7 +145,7 @@ impl Report {
         Ok(())
     }
 
-    pub fn answer(mut self, bundle: &Bundle) -> anyhow::Result<Answer> {
+    pub(crate) fn answer(mut self, bundle: &Bundle) -> anyhow::Result<Answer> {
         let mut lines = self.changes.clone();
         let (host, name) = (bundle.host.label(), &bundle.layout.cluster.name);
         match (self.dry_run, bundle.is_last()) {

@@ -16,7 +16,7 @@ const PASSWORDS: [&str; 3] = ["masterauth", "requirepass", "user"];
 /// What a process has read from its files, or would read now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Reading {
+pub(crate) struct Reading {
     /// Identifies the process.
     pub start: String,
     /// The digest of the settings that need a restart. Empty if they are unknown.
@@ -26,7 +26,7 @@ pub struct Reading {
 }
 
 /// Iterates over the files that a unit reads at its start.
-pub fn files_of<'a>(
+pub(crate) fn files_of<'a>(
     installation: &'a Installation,
     unit: &'a str,
 ) -> impl Iterator<Item = &'a File> {
@@ -35,7 +35,7 @@ pub fn files_of<'a>(
 
 impl Reading {
     /// `text` returns the content of a file.
-    pub fn of<'a>(
+    pub(crate) fn of<'a>(
         installation: &'a Installation,
         unit: &'a str,
         text: impl Fn(&'a File) -> &'a [u8],
@@ -65,7 +65,7 @@ impl Reading {
     }
 
     /// Returns true if this process needs a restart for the settings of `files`.
-    pub fn is_outdated(&self, files: &Self) -> bool {
+    pub(crate) fn is_outdated(&self, files: &Self) -> bool {
         self.fixed != files.fixed || !self.live.is_subset(&files.live)
     }
 }

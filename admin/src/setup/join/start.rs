@@ -21,7 +21,7 @@ const STEP_MAX: Duration = Duration::from_secs(45);
 const STEADY_FOR: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(250);
 
-pub async fn run(plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
     systemctl(&["daemon-reload"])?;
     if let Some(etcd) = &plan.peers.etcd {
         start_etcd(plan, etcd).await?;
@@ -49,7 +49,7 @@ pub async fn run(plan: &Plan) -> anyhow::Result<()> {
 }
 
 /// Repeats `step` until it succeeds.
-pub async fn retry(
+pub(crate) async fn retry(
     what: &str,
     mut step: impl AsyncFnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {

@@ -17,7 +17,7 @@ use crate::setup::layout::Layout;
 use crate::setup::refuse;
 use crate::setup::secrets::{Secret, Secrets, digest};
 
-pub struct Survey {
+pub(crate) struct Survey {
     pub bundle: Bundle,
     pub installation: Installation,
     /// The contents of those files that exist, by path.
@@ -71,7 +71,7 @@ impl Survey {
     }
 
     /// Reads what the last `join` has left. No file is to change.
-    pub fn installed() -> anyhow::Result<Self> {
+    pub(crate) fn installed() -> anyhow::Result<Self> {
         const NEVER: &str = "this host has not joined a cluster of `init`";
         let record = Record::load()?;
         let address = record.address.context(NEVER)?;
@@ -147,20 +147,20 @@ impl Survey {
         Some((read, after))
     }
 
-    pub fn services(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn services(&self) -> impl Iterator<Item = &String> {
         let names = self.installation.units.iter().map(|it| &it.name);
         names.filter(|it| it.ends_with(".service"))
     }
 
     /// Returns the services that are outdated or stopped.
-    pub fn due(&self) -> Vec<String> {
+    pub(crate) fn due(&self) -> Vec<String> {
         let outdated = self.outdated();
         let is_due = |it: &&String| outdated.contains(it) || !self.units.is_running(it);
         self.services().filter(is_due).cloned().collect()
     }
 
     /// Returns the running units that have other settings or programs than the host.
-    pub fn outdated(&self) -> Vec<String> {
+    pub(crate) fn outdated(&self) -> Vec<String> {
         let (mut compared, program) = (
             executables::Compared::default(),
             host::server_program(&self.bundle),

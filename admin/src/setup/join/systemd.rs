@@ -17,7 +17,7 @@ const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileS
 
 /// What systemd shows of a unit.
 #[derive(Clone, Debug, Default)]
-pub struct State {
+pub(crate) struct State {
     /// Differs from the name if that is an alias.
     pub id: String,
     pub load: String,
@@ -36,9 +36,9 @@ pub struct State {
 }
 
 /// The units of an installation before `join` has changed anything, by name.
-pub struct Units(BTreeMap<String, State>);
+pub(crate) struct Units(BTreeMap<String, State>);
 
-pub fn systemctl(arguments: &[&str]) -> anyhow::Result<String> {
+pub(crate) fn systemctl(arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new("systemctl").args(arguments).output();
     let output = output.context("cannot run systemctl")?;
     let error = String::from_utf8_lossy(&output.stderr);
@@ -52,7 +52,7 @@ pub fn systemctl(arguments: &[&str]) -> anyhow::Result<String> {
 }
 
 /// Returns the states in the order of the names.
-pub fn show(names: &[&str]) -> anyhow::Result<Vec<State>> {
+pub(crate) fn show(names: &[&str]) -> anyhow::Result<Vec<State>> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
@@ -102,24 +102,24 @@ impl State {
     }
 
     /// Also true while it starts, or waits for its restart.
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         !["inactive", "failed"].contains(&&*self.active)
     }
 
     /// Returns true once it has started. A server has loaded its data then.
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.active == "active"
     }
 
     /// Returns true if its process exists, its socket listens, or its timer waits.
-    pub fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         self.is_running()
             && (self.pid != 0 || ["listening", "running", "waiting"].contains(&&*self.sub))
     }
 }
 
 impl Units {
-    pub fn read(installation: &Installation) -> anyhow::Result<Self> {
+    pub(crate) fn read(installation: &Installation) -> anyhow::Result<Self> {
         ensure!(
             Path::new("/run/systemd/system").exists(),
             "this host does not run systemd: for containers, see docs/containers.md"
@@ -131,23 +131,23 @@ impl Units {
         ))
     }
 
-    pub fn is_running(&self, name: &str) -> bool {
+    pub(crate) fn is_running(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(State::is_running)
     }
 
-    pub fn pid(&self, name: &str) -> u32 {
+    pub(crate) fn pid(&self, name: &str) -> u32 {
         self.0.get(name).map_or(0, |it| it.pid)
     }
 
     /// Identifies the process of a unit, if it has one.
-    pub fn start_of(&self, name: &str) -> Option<String> {
+    pub(crate) fn start_of(&self, name: &str) -> Option<String> {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let unit = self.0.get(name).filter(|it| it.pid != 0)?;
         Some(format!("{} {}", boot.trim(), unit.started.as_micros()))
     }
 
     /// Returns true if the process of a unit has started before the last change of a file.
-    pub fn is_older_than(&self, name: &str, path: &str) -> bool {
+    pub(crate) fn is_older_than(&self, name: &str, path: &str) -> bool {
         let now = Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default();
         let age = fs::metadata(path)
             .ok()
@@ -158,7 +158,7 @@ impl Units {
     }
 
     /// Describes the units that cannot start.
-    pub fn missing(&self, installation: &Installation) -> Vec<String> {
+    pub(crate) fn missing(&self, installation: &Installation) -> Vec<String> {
         let (mut problems, mut packages) = (Vec::new(), BTreeSet::new());
         for unit in &installation.units {
             let name = &unit.name;

@@ -16,7 +16,7 @@ use crate::setup::secrets::Secret;
 type Verdict = (BTreeSet<String>, BTreeSet<String>);
 
 /// `existing` are the groups that the sentinels monitor.
-pub async fn check(bundle: &Bundle, existing: &BTreeSet<u32>) -> Verdict {
+pub(crate) async fn check(bundle: &Bundle, existing: &BTreeSet<u32>) -> Verdict {
     let (wanted, is_here) = (&bundle.layout.wanted, |it: &String| {
         bundle.host.is_named(host_of(it))
     });

@@ -12,7 +12,7 @@ use crate::apply::file::Place;
 impl Layout {
     /// Removes a host. The groups that list it first end with it, while more than `groups` remain;
     /// by default, that is one for each host with servers. Its other copies get other hosts.
-    pub fn remove(&mut self, host: &Host, groups: Option<usize>) -> anyhow::Result<()> {
+    pub(crate) fn remove(&mut self, host: &Host, groups: Option<usize>) -> anyhow::Result<()> {
         self.check_removable(host)?;
         self.cluster.hosts.retain(|it| it.address != host.address);
         let (hosts, is_here) = (self.server_hosts(), |it: &String| {
@@ -77,7 +77,7 @@ impl Layout {
     }
 
     /// Returns the removed hosts that still have one of the servers `in_use`.
-    pub fn leaving(&self, in_use: &BTreeSet<String>) -> Vec<Host> {
+    pub(crate) fn leaving(&self, in_use: &BTreeSet<String>) -> Vec<Host> {
         let removed = self.cluster.removed.iter().map(Removed::host);
         let is_used = |host: &Host| in_use.iter().any(|it| host.is_named(host_of(it)));
         removed.filter(is_used).collect()

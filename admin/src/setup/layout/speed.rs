@@ -8,7 +8,7 @@ use crate::apply::settings::{Program, Value};
 
 impl Layout {
     /// Adds those lines, unless the operator has written other values.
-    pub fn prefer_speed(&mut self) {
+    pub(crate) fn prefer_speed(&mut self) {
         let lines = [
             (
                 Program::Server,
@@ -25,7 +25,7 @@ impl Layout {
 
     /// Returns the description that a folder from before those defaults needs, if it is another
     /// one. A cluster that may lose any key would pay for them, and gain little.
-    pub fn with_former_speed(&self) -> Option<Self> {
+    pub(crate) fn with_former_speed(&self) -> Option<Self> {
         let evicts_all = self.cluster.live_values()[POLICY].starts_with("allkeys-");
         let may_lose_keys = evicts_all || self.wanted.write_ack == Some(WriteAck::Replicas(0));
         let mut other = self.clone();

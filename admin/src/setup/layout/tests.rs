@@ -8,11 +8,11 @@ use crate::setup::bundle::{Bundle, Issue};
 use crate::setup::folder::authorities;
 use crate::setup::secrets::Secrets;
 
-pub fn ip(host: u8) -> Ipv4Addr {
+pub(crate) fn ip(host: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, host)
 }
 
-pub fn machine(host: u8) -> Machine {
+pub(crate) fn machine(host: u8) -> Machine {
     Machine {
         address: ip(host),
         name: None,
@@ -32,12 +32,12 @@ fn placed(machines: &[Machine], groups: usize, replicas: usize) -> anyhow::Resul
 }
 
 /// Returns three groups on the hosts 1 to `hosts`.
-pub fn layout(hosts: u8) -> Layout {
+pub(crate) fn layout(hosts: u8) -> Layout {
     placed(&Vec::from_iter((1..=hosts).map(machine)), 3, 1).unwrap()
 }
 
 /// Returns the bundle of a host. Each secret is its own file name in angle brackets.
-pub fn bundle(layout: &Layout, host: u8) -> Bundle {
+pub(crate) fn bundle(layout: &Layout, host: u8) -> Bundle {
     let host = layout.cluster.host(ip(host)).unwrap().clone();
     let files = authorities(&layout.cluster).flat_map(|it| [it.certificates, it.key, it.identity]);
     let all = crate::setup::Secret::PASSWORDS.into_iter().chain(files);

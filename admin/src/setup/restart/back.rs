@@ -18,7 +18,7 @@ use crate::spare::Kind;
 const STARTS_MAX: u32 = 3;
 
 /// When a process counts as back.
-pub enum Expected {
+pub(crate) enum Expected {
     /// It keeps running. The cluster is not asked.
     Running,
     /// It is ready, and the cluster has this redundancy again, if a dashboard has shown one.

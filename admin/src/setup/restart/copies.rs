@@ -80,7 +80,7 @@ async fn set(peer: &mut Peer, value: &str) -> anyhow::Result<()> {
 }
 
 /// Fails unless all these copies answer. A single one then syncs each write, until [`release`].
-pub async fn secure(copies: &[String], login: &Login) -> anyhow::Result<()> {
+pub(crate) async fn secure(copies: &[String], login: &Login) -> anyhow::Result<()> {
     for addr in copies {
         let (mut peer, syncing) = read(addr, login).await?;
         if copies.len() == 1 && syncing.must_be_secured() {
@@ -94,7 +94,7 @@ pub async fn secure(copies: &[String], login: &Login) -> anyhow::Result<()> {
 }
 
 /// Restores the operator's value at the servers that this run or an interrupted one has changed.
-pub async fn release(login: &Login) -> anyhow::Result<()> {
+pub(crate) async fn release(login: &Login) -> anyhow::Result<()> {
     for addr in load()?.into_keys() {
         let restore = async {
             let (mut peer, syncing) = read(&addr, login).await?;

@@ -18,7 +18,7 @@ use crate::spare::{self, Kind, Process};
 
 /// What a leading dashboard shows.
 #[derive(Clone, Debug, Default)]
-pub struct View {
+pub(crate) struct View {
     pub status: Status,
     /// By the address of each server.
     pub versions: BTreeMap<String, Abilities>,
@@ -26,7 +26,7 @@ pub struct View {
 
 /// A unit of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub(crate) struct Member {
     pub host: String,
     pub unit: String,
     pub kind: Kind,
@@ -37,14 +37,14 @@ pub struct Member {
 
 /// What the cluster must have again after a restart.
 #[derive(Debug)]
-pub struct Redundancy {
+pub(crate) struct Redundancy {
     /// By their descriptions.
     counts: BTreeMap<String, usize>,
     scarce: Vec<Kind>,
 }
 
 impl View {
-    pub async fn read(dashboard: &Dashboard) -> anyhow::Result<Self> {
+    pub(crate) async fn read(dashboard: &Dashboard) -> anyhow::Result<Self> {
         let status = dashboard.leaders_status("processes").await?;
         let stats = dashboard.fresh_stats().await?;
         let version = |addr: &String| {
@@ -61,7 +61,7 @@ impl View {
         Ok(Self { status, versions })
     }
 
-    pub fn findings(&self, code: Code) -> impl Iterator<Item = &Finding> {
+    pub(crate) fn findings(&self, code: Code) -> impl Iterator<Item = &Finding> {
         let all = self
             .status
             .findings
@@ -93,7 +93,7 @@ impl View {
 
 impl Member {
     /// Without a view, a server counts as a replica.
-    pub fn of(host: &Host, unit: &str, view: Option<&View>) -> Self {
+    pub(crate) fn of(host: &Host, unit: &str, view: Option<&View>) -> Self {
         let port = unit
             .strip_prefix("codis-server@")
             .and_then(|it| it.strip_suffix(".service"));
@@ -134,7 +134,7 @@ impl Member {
 }
 
 /// Returns the members in the order of their restarts.
-pub fn ordered(members: impl Iterator<Item = Member>, view: Option<&View>) -> Vec<Member> {
+pub(crate) fn ordered(members: impl Iterator<Item = Member>, view: Option<&View>) -> Vec<Member> {
     let mut members = Vec::from_iter(members);
     members.sort_by_key(|it| {
         (
@@ -145,13 +145,13 @@ pub fn ordered(members: impl Iterator<Item = Member>, view: Option<&View>) -> Ve
     members
 }
 
-pub fn first(members: impl Iterator<Item = Member>, view: Option<&View>) -> Option<Member> {
+pub(crate) fn first(members: impl Iterator<Item = Member>, view: Option<&View>) -> Option<Member> {
     ordered(members, view).into_iter().next()
 }
 
 /// Returns why a running process must wait, and an error if waiting cannot help. `installed` is
 /// the version of Redis that a server would get.
-pub fn permit(
+pub(crate) fn permit(
     member: &Member,
     view: Result<&View, &str>,
     installed: Abilities,
@@ -217,7 +217,7 @@ fn check_versions(
 }
 
 /// Returns the group of a master, and the replica that takes its place.
-pub fn successor(member: &Member, view: &View) -> Option<(u32, String)> {
+pub(crate) fn successor(member: &Member, view: &View) -> Option<(u32, String)> {
     let group = view
         .group_of(member)
         .filter(|_| member.kind == Kind::Master)?;
@@ -229,7 +229,7 @@ pub fn successor(member: &Member, view: &View) -> Option<(u32, String)> {
 }
 
 /// Returns the other servers that confirm the writes of a server's group.
-pub fn other_copies(member: &Member, view: &View) -> Vec<String> {
+pub(crate) fn other_copies(member: &Member, view: &View) -> Vec<String> {
     let servers = view.group_of(member).into_iter().flat_map(|it| &it.servers);
     let copies = servers.filter(|it| ["", "in-sync"].contains(&&*it.replication));
     let others =
@@ -238,7 +238,7 @@ pub fn other_copies(member: &Member, view: &View) -> Vec<String> {
 }
 
 impl Redundancy {
-    pub fn of(View { status, .. }: &View) -> Self {
+    pub(crate) fn of(View { status, .. }: &View) -> Self {
         let sentinels = status.sentinels.iter().filter(|it| it.health.state == "up");
         let proxies = status.proxies.iter().filter(|it| it.health.state == "up");
         let mut counts = BTreeMap::from([
@@ -270,7 +270,7 @@ impl Redundancy {
     }
 
     /// Returns what the cluster lacks of this.
-    pub fn lack(&self, view: &View) -> Option<String> {
+    pub(crate) fn lack(&self, view: &View) -> Option<String> {
         let now = Self::of(view);
         let fewer = self.counts.iter().find_map(|(what, before)| {
             let count = now.counts.get(what).filter(|it| *it < before)?;

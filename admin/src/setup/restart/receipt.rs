@@ -14,7 +14,7 @@ use crate::setup::running::ANSWER_MAX;
 use crate::setup::secrets::Secret;
 
 /// Returns `None` unless `join` has completed a round here, and no process is outdated.
-pub async fn earned(common: &Common) -> anyhow::Result<Option<String>> {
+pub(crate) async fn earned(common: &Common) -> anyhow::Result<Option<String>> {
     if Record::load()?.receipt.is_none() {
         return Ok(None);
     }

@@ -19,14 +19,14 @@ use crate::setup::running::{ANSWER_MAX, Running, answering_port};
 use crate::setup::secrets::Secret;
 
 /// What the operator or `deploy` has collected in a round.
-pub struct Confirmation<'a> {
+pub(crate) struct Confirmation<'a> {
     pub receipts: &'a [String],
     /// The names of the hosts that are off.
     pub skipped: &'a [String],
 }
 
 /// Refuses a cluster in which a process could not follow the passwords.
-pub async fn check(content: &Content, common: &Common) -> anyhow::Result<Running> {
+pub(crate) async fn check(content: &Content, common: &Common) -> anyhow::Result<Running> {
     let Content { layout, state, .. } = content;
     let password = content.secrets.require(Secret::Admin)?;
     let asked = Running::ask(&layout.cluster, password, common).await;
@@ -62,7 +62,7 @@ pub async fn check(content: &Content, common: &Common) -> anyhow::Result<Running
 
 /// Begins the next round in `content`, once the hosts and the cluster have completed this one.
 /// Returns what the dashboard knows.
-pub async fn advance(
+pub(crate) async fn advance(
     (folder, content): (&Folder, &mut Content),
     confirmation: Confirmation<'_>,
     common: &Common,
@@ -172,7 +172,7 @@ async fn set_auth_pass(addr: &str, content: &Content) -> anyhow::Result<()> {
 }
 
 /// Says what the operator must still do after the rounds.
-pub fn reminders(folder: &Folder, content: &Content) -> Vec<String> {
+pub(crate) fn reminders(folder: &Folder, content: &Content) -> Vec<String> {
     let mut notes = Vec::from_iter(content.unfinished().into_iter().map(|it| {
         let users = match it {
             Password::Client => "all applications",

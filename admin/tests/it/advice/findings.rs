@@ -16,7 +16,7 @@ use super::operator::{attempt, follow_finding, refused, run, shown, until_writes
 use crate::mock_dashboard::MockDashboard;
 use crate::tool::{admin_in, admin_with, stdout};
 
-pub fn sources(folder: &Path) -> String {
+pub(super) fn sources(folder: &Path) -> String {
     let paths = std::fs::read_dir(folder)
         .unwrap()
         .map(|it| it.unwrap().path());

@@ -17,7 +17,7 @@ fn two_groups() -> Builder {
     builder.slots(&[(512..=1023, 1), (0..=511, 2)]).proxies(2)
 }
 
-pub async fn product(proxy_settings: &str) -> Product {
+pub(super) async fn product(proxy_settings: &str) -> Product {
     two_groups().proxy_settings(proxy_settings).start().await
 }
 

@@ -12,11 +12,11 @@ use super::operator::{attempt, commands, refused, run, until_writes};
 
 const RESYNC: &str = "codis-admin sentinel resync";
 
-pub async fn is_master(server: &Redis) -> bool {
+pub(super) async fn is_master(server: &Redis) -> bool {
     server.info("role").await.is_some_and(|it| it == "master")
 }
 
-pub async fn members(product: &Product) -> Vec<String> {
+pub(super) async fn members(product: &Product) -> Vec<String> {
     let mut sets = product.board.stats().await.write_ack.sets;
     sets.remove("1").map(|it| it.members).unwrap_or_default()
 }

@@ -2,10 +2,10 @@
 //! relay keeps one in place while the dashboard's polls are still answered.
 
 use codis_bed::product::{Bed, Process};
-pub use codis_bed::relay::Relay;
+pub(super) use codis_bed::relay::Relay;
 
 /// A proxy that the dashboard reaches through a relay.
-pub struct RelayedProxy {
+pub(super) struct RelayedProxy {
     pub process: Process,
     pub relay: Relay,
     /// Its admin port without the relay.
@@ -14,7 +14,7 @@ pub struct RelayedProxy {
 }
 
 impl RelayedProxy {
-    pub async fn start(bed: &Bed) -> Self {
+    pub(super) async fn start(bed: &Bed) -> Self {
         let (proxy, relay) = bed.relayed_proxy().await;
         Self {
             process: proxy.process,

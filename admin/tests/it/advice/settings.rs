@@ -16,7 +16,7 @@ fn spec(bed: &Bed, name: &str) -> Spec {
         .set("maxmemory", "100mb")
 }
 
-pub async fn value(server: &Redis, name: &str) -> String {
+pub(super) async fn value(server: &Redis, name: &str) -> String {
     let pair = server.call(&["CONFIG", "GET", name]).await.unwrap();
     let mut pair: Vec<String> = redis::from_redis_value(pair).unwrap();
     pair.pop().unwrap_or_default()

@@ -6,11 +6,11 @@ use codis_bed::need;
 use codis_bed::product::Product;
 
 /// The file that has the offset of the clock.
-pub struct Clock(PathBuf);
+pub(super) struct Clock(PathBuf);
 
 impl Clock {
     /// Restarts the dashboard with a clock of its own.
-    pub async fn of(product: &mut Product) -> Self {
+    pub(super) async fn of(product: &mut Product) -> Self {
         let (clock, process) = (Self(product.bed.path("clock")), &mut product.board.process);
         clock.set(0);
         process.stop();
@@ -24,7 +24,7 @@ impl Clock {
     }
 
     /// Sets the offset in seconds. It applies within two.
-    pub fn set(&self, seconds: i64) {
+    pub(super) fn set(&self, seconds: i64) {
         let new = self.0.with_extension("new");
         std::fs::write(&new, format!("{seconds:+}")).unwrap();
         std::fs::rename(new, &self.0).unwrap();

@@ -20,7 +20,7 @@ use super::workload::{Workload, Written};
 use super::{HALVES, Target, admin, at, now_ms, product_of, s3};
 use crate::tool::{admin_with, stdout};
 
-pub async fn until_redundant(product: &Product) {
+pub(crate) async fn until_redundant(product: &Product) {
     until("each group has a member", async || {
         let status = product.board.status().await;
         status
@@ -32,7 +32,7 @@ pub async fn until_redundant(product: &Product) {
 }
 
 /// Kills the master of a group or its replica, and restarts it.
-pub async fn kill_server(product: &mut Product, group: usize, is_master: bool) {
+pub(crate) async fn kill_server(product: &mut Product, group: usize, is_master: bool) {
     until_redundant(product).await;
     let order = product.board.order(group as u32 + 1).await;
     let addr = &order[usize::from(!is_master)];
@@ -118,13 +118,13 @@ fn make_unreliable(target: &mut Target, rng: SplitMix64) {
 }
 
 /// Restores into an empty server of another product.
-pub struct Judge {
+pub(crate) struct Judge {
     server: Server,
     product: Product,
 }
 
 impl Judge {
-    pub async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let server = Server::start(&[]);
         Self {
             product: product_of(&[&server]).await,
@@ -158,7 +158,12 @@ impl Judge {
     }
 
     /// Checks each listed backup, and some times of each span. Returns the number of exact ones.
-    pub fn check_all(&self, target: &Target, written: &Written, rng: &mut SplitMix64) -> usize {
+    pub(crate) fn check_all(
+        &self,
+        target: &Target,
+        written: &Written,
+        rng: &mut SplitMix64,
+    ) -> usize {
         let board = &self.product.board;
         stdout(&target.run(board, "verify"));
         let listed = target.json(board, "list");

@@ -23,12 +23,12 @@ fn follow_advice(board: &Dashboard, refusal: &str, place: usize) -> String {
 }
 
 /// Returns what a command has printed before it exited with 1.
-pub fn unwell(output: &Output) -> String {
+pub(super) fn unwell(output: &Output) -> String {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned() + &stderr(output)
 }
 
-pub fn newest(target: &Target, board: &Dashboard) -> (PathBuf, Value) {
+pub(super) fn newest(target: &Target, board: &Dashboard) -> (PathBuf, Value) {
     let listed = target.run(board, "list --output=json").stdout;
     let last = serde_json::from_slice::<Vec<Value>>(&listed)
         .unwrap()

@@ -12,11 +12,11 @@ use super::Target;
 type Rule = Arc<dyn Fn(&str) -> Option<(u16, &'static str)> + Send + Sync>;
 
 #[derive(Clone)]
-pub struct Gateway(Arc<Mutex<Rule>>);
+pub(super) struct Gateway(Arc<Mutex<Rule>>);
 
 impl Gateway {
     /// Sends the requests of a target through a new gateway.
-    pub fn before(target: &mut Target) -> Self {
+    pub(super) fn before(target: &mut Target) -> Self {
         let (listener, gateway) = (
             TcpListener::bind("127.0.0.1:0").unwrap(),
             Self(Arc::new(Mutex::new(Arc::new(|_| None)))),
@@ -42,7 +42,10 @@ impl Gateway {
         gateway
     }
 
-    pub fn set(&self, rule: impl Fn(&str) -> Option<(u16, &'static str)> + Send + Sync + 'static) {
+    pub(super) fn set(
+        &self,
+        rule: impl Fn(&str) -> Option<(u16, &'static str)> + Send + Sync + 'static,
+    ) {
         *self.0.lock().unwrap() = Arc::new(rule);
     }
 

@@ -17,7 +17,7 @@ const USERS: &str = r#"{"identities": [{"name": "test",
     "credentials": [{"accessKey": "key", "secretKey": "secret-of-s3"}]}]}"#;
 
 /// Starts SeaweedFS with an empty bucket.
-pub async fn start(product: &Product) -> (Process, Target) {
+pub(super) async fn start(product: &Product) -> (Process, Target) {
     let (dir, mut target) = (product.bed.path("s3"), Target::folder(product));
     std::fs::create_dir(&dir).unwrap();
     std::fs::write(dir.join("users.json"), USERS).unwrap();

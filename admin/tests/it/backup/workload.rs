@@ -16,19 +16,19 @@ const BANKS: u32 = 8;
 type Times = Vec<(i64, i64)>;
 
 /// Two sequences of keys across all groups, and transfers within each bank.
-pub struct Workload {
+pub(super) struct Workload {
     is_stopped: Arc<AtomicBool>,
     writers: Vec<JoinHandle<(Times, Vec<String>)>>,
 }
 
 /// What the clients have seen.
-pub struct Written {
+pub(crate) struct Written {
     sequences: Vec<Times>,
     pub errors: Vec<String>,
 }
 
 impl Workload {
-    pub fn start(proxies: &[String]) -> Self {
+    pub(super) fn start(proxies: &[String]) -> Self {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let writer = |id: usize| {
             let (is_stopped, proxies) = (is_stopped.clone(), proxies.to_vec());
@@ -40,7 +40,7 @@ impl Workload {
         }
     }
 
-    pub fn stop(mut self) -> Written {
+    pub(super) fn stop(mut self) -> Written {
         self.is_stopped.store(true, Ordering::Relaxed);
         let (sequences, errors): (_, Vec<_>) =
             self.writers.drain(..).map(|it| it.join().unwrap()).unzip();
@@ -104,7 +104,7 @@ fn write(id: usize, proxies: &[String], is_stopped: &AtomicBool) -> (Times, Vec<
 impl Written {
     /// Checks the keys of a restore. It must have all that was acknowledged before the window, and
     /// nothing that was sent after it.
-    pub fn check(&self, server: &Server, (from, to): (i64, i64), is_one_instant: bool) {
+    pub(crate) fn check(&self, server: &Server, (from, to): (i64, i64), is_one_instant: bool) {
         let mut client = server.client();
         for bank in 0..BANKS {
             let mut balance = |name| {

@@ -11,7 +11,7 @@ use codis_core::slot::SlotId;
 use crate::tool::{admin, refusal, stdout};
 
 /// A product with one group for each server. The first has all slots.
-pub fn groups_of(servers: &[&Server]) -> Builder {
+pub(super) fn groups_of(servers: &[&Server]) -> Builder {
     Product::groups(&[])
         .without_sentinels()
         .masters(servers.iter().map(|server| server.addr()))

@@ -12,7 +12,7 @@ use super::{attended, count, two_servers};
 use crate::terminal::Terminal;
 use crate::tool::{admin, refusal, stdout};
 
-pub fn import(board: &Dashboard, from: &str, flags: &[&str]) -> Output {
+pub(super) fn import(board: &Dashboard, from: &str, flags: &[&str]) -> Output {
     let (to, from) = (
         format!("--dashboard={}", board.addr),
         format!("--from={from}"),
@@ -21,7 +21,7 @@ pub fn import(board: &Dashboard, from: &str, flags: &[&str]) -> Output {
 }
 
 /// Returns the error of an import that must fail at its first try.
-pub fn refused(board: &Dashboard, from: &str) -> String {
+pub(super) fn refused(board: &Dashboard, from: &str) -> String {
     let message = refusal(&import(board, from, &["--cut-over"]));
     assert!(!message.contains("; retrying"), "{message}");
     message
@@ -35,7 +35,7 @@ async fn assert_empty(servers: &[&Redis]) {
     assert_eq!(count(servers, &["DBSIZE"]).await, 0);
 }
 
-pub fn server_of(name: &str) -> Option<Server> {
+pub(super) fn server_of(name: &str) -> Option<Server> {
     let server = Server::start_program(&peer(name)?, free_port(), &[]);
     wait_for("it answers", || server.run(&["PING"]).text() == "PONG");
     Some(server)

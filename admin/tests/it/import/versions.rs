@@ -1,7 +1,7 @@
 //! Imports and migrations between servers of different versions, compared key by key.
 
-pub mod data;
-pub mod state;
+pub(crate) mod data;
+pub(crate) mod state;
 
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +29,7 @@ const MOVE_ALL: [&str; 6] = [
     "--wait",
 ];
 
-pub fn start(version: &str) -> Server {
+pub(crate) fn start(version: &str) -> Server {
     if version == DEBIAN {
         return Server::start(&[]);
     }

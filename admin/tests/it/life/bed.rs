@@ -4,13 +4,12 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::process::Output;
 
-use codis_admin::actions::{ACTIONS, Action};
-use codis_admin::cli;
+use codis_admin::{ACTIONS, Action};
 use codis_bed::process::{free_port, neighbour};
-pub use codis_bed::product::PRODUCT;
+pub(super) use codis_bed::product::PRODUCT;
 use codis_bed::product::{Bed, Dashboard, Proxy, Redis};
-pub use codis_bed::redis::{call, info};
-pub use codis_bed::wait::until;
+pub(super) use codis_bed::redis::{call, info};
+pub(super) use codis_bed::wait::until;
 use codis_coordinator::Shared;
 use codis_core::model::Group;
 use codis_core::{json, paths};
@@ -19,7 +18,7 @@ use serde_json::Value;
 use crate::tool::{admin, admin_with, refusal, stderr, stdout};
 
 /// A cluster under test.
-pub struct Life {
+pub(super) struct Life {
     bed: Bed,
     /// The name and the address of the coordinator.
     store: (&'static str, String),
@@ -42,7 +41,7 @@ pub struct Life {
 
 impl Life {
     /// A dashboard on an empty store, and servers that are in no group yet.
-    pub async fn begin(name: &'static str, addr: String) -> Self {
+    pub(super) async fn begin(name: &'static str, addr: String) -> Self {
         let bed = Bed::new();
         let records = codis_coordinator::open(name, &addr, "").await.unwrap();
         let store = (name, addr);
@@ -67,7 +66,7 @@ impl Life {
     }
 
     /// Starts a dashboard that stands by.
-    pub async fn stand_by(&mut self) {
+    pub(super) async fn stand_by(&mut self) {
         let standby = dashboard(&self.bed, &self.store);
         until("the other dashboard stands by", async || {
             let option = format!("--dashboard={}", standby.addr);
@@ -78,7 +77,7 @@ impl Life {
     }
 
     /// Kills the dashboard that leads, if another is there; another stands by for that one then.
-    pub async fn lose_leader(&mut self) {
+    pub(super) async fn lose_leader(&mut self) {
         let Some(heir) = self.standby.take() else {
             return;
         };
@@ -89,7 +88,7 @@ impl Life {
     }
 
     /// Starts another dashboard in place of the one that is gone.
-    pub async fn another_board(&mut self) {
+    pub(super) async fn another_board(&mut self) {
         self.board = dashboard(&self.bed, &self.store);
         self.board_leads().await;
     }
@@ -103,23 +102,23 @@ impl Life {
     }
 
     /// Starts a proxy that knows of no dashboard.
-    pub async fn proxy(&mut self) {
+    pub(super) async fn proxy(&mut self) {
         self.proxies.push(self.bed.proxy().await);
     }
 
     /// Starts a sentinel.
-    pub async fn sentinel(&mut self) {
+    pub(super) async fn sentinel(&mut self) {
         let sentinel = self.bed.sentinel(&neighbour("codis-sentinel")).await;
         self.sentinels.push(sentinel);
     }
 
     /// A path for a file of the test.
-    pub fn file(&self, name: &str) -> String {
+    pub(super) fn file(&self, name: &str) -> String {
         self.bed.path(name).display().to_string()
     }
 
     /// Runs the tool on the dashboard, or on both.
-    pub fn on_board(&self, words: &[&str]) -> Output {
+    pub(super) fn on_board(&self, words: &[&str]) -> Output {
         match &self.standby {
             None => self.run(&format!("--dashboard={}", self.board.addr), words),
             Some(standby) => {
@@ -130,18 +129,18 @@ impl Life {
     }
 
     /// Runs the tool on the store.
-    pub fn on_store(&self, words: &[&str]) -> Output {
+    pub(super) fn on_store(&self, words: &[&str]) -> Output {
         let (name, addr) = &self.store;
         self.run(&format!("--{name}={addr}"), words)
     }
 
     /// Runs the tool on a proxy.
-    pub fn on_proxy(&self, proxy: usize, words: &[&str]) -> Output {
+    pub(super) fn on_proxy(&self, proxy: usize, words: &[&str]) -> Output {
         self.run(&format!("--proxy={}", self.proxies[proxy].admin), words)
     }
 
     /// Runs the tool, and remembers which pattern of its table that was.
-    pub fn run(&self, target: &str, words: &[&str]) -> Output {
+    pub(super) fn run(&self, target: &str, words: &[&str]) -> Output {
         self.run_with("", target, words)
     }
 
@@ -154,7 +153,7 @@ impl Life {
         let line = ["codis-admin"].iter().chain(&all);
         let line = line.map(|word| (*word).to_owned());
         let given = Some(dashboards.to_owned()).filter(|given| !given.is_empty());
-        if let Ok(invocation) = cli::parse(line, given) {
+        if let Ok(invocation) = codis_admin::parse(line, given) {
             let shown = pattern(invocation.action);
             self.used.borrow_mut().insert(shown);
         }
@@ -162,30 +161,30 @@ impl Life {
     }
 
     /// A change at the dashboard that must succeed and print nothing.
-    pub fn done(&self, words: &[&str]) {
+    pub(super) fn done(&self, words: &[&str]) {
         assert_eq!(stdout(&self.on_board(words)), "", "{words:?}");
     }
 
     /// A change of slots, which must reach the proxies.
-    pub async fn filled(&self, words: &[&str]) {
+    pub(super) async fn filled(&self, words: &[&str]) {
         self.done(words);
         self.proxies_in_step().await;
     }
 
     /// A change at the dashboard that must be refused for this reason.
-    pub fn refused(&self, words: &[&str], reason: &str) {
+    pub(super) fn refused(&self, words: &[&str], reason: &str) {
         let told = refusal(&self.on_board(words));
         assert!(told.contains(reason), "{words:?}: {told}");
     }
 
     /// What the dashboard answers to a question.
-    pub fn asked(&self, words: &[&str]) -> Value {
+    pub(super) fn asked(&self, words: &[&str]) -> Value {
         parsed(&self.on_board(words))
     }
 
     /// A group as the dashboard has it; the store must have it alike. The dashboard may clear a
     /// mark between the two looks.
-    pub async fn group(&self, id: u32) -> Group {
+    pub(super) async fn group(&self, id: u32) -> Group {
         let found = RefCell::new(None);
         until("the store has what the API tells", async || {
             let told = stdout(&self.on_board(&["--list-group"]));
@@ -202,19 +201,19 @@ impl Life {
     }
 
     /// A record of the store.
-    pub async fn record(&self, path: &str) -> Option<Value> {
+    pub(super) async fn record(&self, path: &str) -> Option<Value> {
         let text = self.records.read(path).await.unwrap()?;
         Some(serde_json::from_slice(&text).unwrap())
     }
 
     /// The group of a slot by its record; 0 without one.
-    pub async fn owner(&self, slot: u16) -> u64 {
+    pub(super) async fn owner(&self, slot: u16) -> u64 {
         let record = self.record(&paths::slot(PRODUCT, slot)).await;
         record.map_or(0, |record| record["group_id"].as_u64().unwrap())
     }
 
     /// Waits until all proxies route as the dashboard wants them to.
-    pub async fn proxies_in_step(&self) {
+    pub(super) async fn proxies_in_step(&self) {
         until("the proxies route as the dashboard wants", async || {
             let wanted = self.asked(&["--slots-status"]);
             (0..self.proxies.len()).all(|proxy| {
@@ -226,7 +225,7 @@ impl Life {
     }
 
     /// Every pattern of the table was used.
-    pub fn nothing_was_left_out(&self) {
+    pub(super) fn nothing_was_left_out(&self) {
         let used = self.used.borrow();
         let unused: Vec<String> = ACTIONS
             .iter()
@@ -242,7 +241,7 @@ fn pattern(action: &Action) -> String {
 }
 
 /// What a question printed.
-pub fn parsed(output: &Output) -> Value {
+pub(super) fn parsed(output: &Output) -> Value {
     let text = stdout(output);
     serde_json::from_str(&text).unwrap_or_else(|error| {
         panic!("{error} in `{text}`, aside: {}", stderr(output));

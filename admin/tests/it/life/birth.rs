@@ -7,7 +7,7 @@ use super::bed::{Life, PRODUCT, call, info, parsed, until};
 use crate::tool::stdout;
 
 /// The tool finds the dashboard and prints its details.
-pub async fn dashboard(life: &Life) {
+pub(super) async fn dashboard(life: &Life) {
     let list = parsed(&life.on_store(&["--dashboard-list"]));
     assert_eq!(
         list,
@@ -23,7 +23,7 @@ pub async fn dashboard(life: &Life) {
 }
 
 /// Group 1 has a master and a replica in another data centre, group 2 a master, group 3 nothing.
-pub async fn groups(life: &Life) {
+pub(super) async fn groups(life: &Life) {
     let [a, b, c, _] = life.servers.as_slice() else {
         panic!("four servers");
     };
@@ -71,7 +71,7 @@ pub async fn groups(life: &Life) {
 }
 
 /// Most slots have a group; the last sixteen are offline.
-pub async fn slots(life: &Life) {
+pub(super) async fn slots(life: &Life) {
     let one = ["--slots-assign", "--beg=0", "--end=503", "--gid=1"];
     let shown = life.asked(&one);
     assert_eq!(shown.as_array().unwrap().len(), 504);
@@ -104,7 +104,7 @@ pub async fn slots(life: &Life) {
 }
 
 /// Two proxies join: one by a command, the other as if it had called itself.
-pub async fn proxies(life: &mut Life) {
+pub(super) async fn proxies(life: &mut Life) {
     life.proxy().await;
     life.proxy().await;
     let [one, two] = life.proxies.as_slice() else {
@@ -142,7 +142,7 @@ pub async fn proxies(life: &mut Life) {
 }
 
 /// Waits for a line of the group status; blanks in rows do not count.
-pub async fn status(life: &Life, line: &str) {
+pub(super) async fn status(life: &Life, line: &str) {
     until(line, async || {
         let table = stdout(&life.on_board(&["--group-status"]));
         let mut rows = table.lines().map(|row| {
@@ -156,6 +156,6 @@ pub async fn status(life: &Life, line: &str) {
 }
 
 /// `--addr=ADDR`.
-pub fn addr(addr: &str) -> String {
+pub(super) fn addr(addr: &str) -> String {
     format!("--addr={addr}")
 }

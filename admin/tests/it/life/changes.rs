@@ -8,7 +8,7 @@ use super::birth::{addr, status};
 use crate::tool::{refusal, stdout};
 
 /// Commands for a proxy work directly and through the dashboard.
-pub async fn proxy(life: &Life) {
+pub(super) async fn proxy(life: &Life) {
     let model = parsed(&life.on_proxy(0, &["model"]));
     assert_eq!(model["product_name"], PRODUCT);
     assert!(parsed(&life.on_proxy(0, &[]))["stats"].is_object());
@@ -42,7 +42,7 @@ pub async fn proxy(life: &Life) {
 }
 
 /// Proxies read from a replica, or not.
-pub async fn replicas(life: &Life) {
+pub(super) async fn replicas(life: &Life) {
     let replica = addr(&life.servers[1].addr);
     let one = ["--replica-groups", "--gid=1", replica.as_str()];
     let read_from = async |count: usize| {
@@ -74,7 +74,7 @@ pub async fn replicas(life: &Life) {
 }
 
 /// The replica of group 1 becomes its master.
-pub async fn promotion(life: &Life) {
+pub(super) async fn promotion(life: &Life) {
     let (old, new) = (&life.servers[0].addr, &life.servers[1].addr);
     life.refused(
         &["--promote-server", "--gid=1", &addr(old)],
@@ -107,7 +107,7 @@ pub async fn promotion(life: &Life) {
 }
 
 /// Sentinels watch the groups, and one of them leaves.
-pub async fn sentinels(life: &mut Life) {
+pub(super) async fn sentinels(life: &mut Life) {
     for _ in 0..3 {
         life.sentinel().await;
     }
@@ -144,7 +144,7 @@ pub async fn sentinels(life: &mut Life) {
 }
 
 /// What is not needed leaves: slots, a server, a group, a proxy.
-pub async fn shrink(life: &mut Life) {
+pub(super) async fn shrink(life: &mut Life) {
     let offline = ["--slots-assign", "--beg=1020", "--end=1023", "--offline"];
     life.filled(&[&offline[..], &["--confirm"]].concat()).await;
     assert_eq!((life.owner(1019).await, life.owner(1020).await), (2, 0));

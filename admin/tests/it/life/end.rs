@@ -8,7 +8,7 @@ use super::bed::{Life, PRODUCT, parsed, until};
 use crate::tool::{refusal, stderr, stdout};
 
 /// What the store holds is dumped, and restored under another name.
-pub async fn backup(life: &Life) {
+pub(super) async fn backup(life: &Life) {
     let dumped = life.on_store(&["-v", "--config-dump", "--product=demo"]);
     assert!(stderr(&dumped).contains("/codis3/demo/group"), "{dumped:?}");
     let dump = parsed(&dumped);
@@ -36,7 +36,7 @@ pub async fn backup(life: &Life) {
 }
 
 /// A tree of Codis 2 in the same store becomes a product of its own.
-pub async fn legacy(life: &Life) {
+pub(super) async fn legacy(life: &Life) {
     let put = async |path: &str, value: Value| {
         let path = format!("/zk/codis/db_old/{path}");
         let text = value.to_string();
@@ -61,7 +61,7 @@ pub async fn legacy(life: &Life) {
 
 /// The last proxy stops, the dashboard is killed and leaves its lock, another one takes over and
 /// stops as it should.
-pub async fn shutdown(life: &mut Life) {
+pub(super) async fn shutdown(life: &mut Life) {
     assert_eq!(stdout(&life.on_proxy(0, &["--shutdown"])), "");
     assert!(life.proxies[0].process.ended().await.success());
     let told = refusal(&life.on_proxy(0, &["--shutdown"]));

@@ -6,7 +6,7 @@ use crate::tool::stdout;
 const CREATE: [&str; 4] = ["--slot-action", "--create", "--sid=1008", "--gid=1"];
 
 /// Slots are queued, taken back, cancelled, and then they move.
-pub async fn slot_actions(life: &Life) {
+pub(super) async fn slot_actions(life: &Life) {
     settings(life);
     pending(life).await;
     moving(life).await;
@@ -104,7 +104,7 @@ async fn moving(life: &Life) {
 }
 
 /// The servers of a cluster have what it has, and are nothing to import.
-pub fn import(life: &Life) {
+pub(super) fn import(life: &Life) {
     let from = format!("--from={}", life.servers[0].addr);
     let told = stdout(&life.on_board(&["--verify", &from]));
     assert!(told.contains(" 0 differ"), "{told}");
@@ -112,7 +112,7 @@ pub fn import(life: &Life) {
 }
 
 /// The plan is shown, carried out, and then there is nothing left to do.
-pub async fn rebalance(life: &Life) {
+pub(super) async fn rebalance(life: &Life) {
     let plan = stdout(&life.on_board(&["--rebalance"]));
     assert_eq!(plan, "[1013,1017] => 1\n[1018,1023] => 2\ndone\n");
     assert_eq!(life.owner(1013).await, 0, "it was only shown");

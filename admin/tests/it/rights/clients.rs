@@ -77,7 +77,7 @@ fn exchange(client: &mut Client, exchanges: &str) {
     }
 }
 
-pub async fn run_all(proxy: &str, version: &str, masters: [&Server; 2]) {
+pub(super) async fn run_all(proxy: &str, version: &str, masters: [&Server; 2]) {
     let mut client = Client::connect(proxy);
     exchange(&mut client, EXCHANGES);
     assert_ne!(masters[0].run("EXISTS low"), masters[0].run("EXISTS B"));
@@ -101,7 +101,7 @@ pub async fn run_all(proxy: &str, version: &str, masters: [&Server; 2]) {
 }
 
 /// Returns a client that waits for the list `{low}queue`.
-pub async fn blocked(proxy: &str) -> Client {
+pub(super) async fn blocked(proxy: &str) -> Client {
     let mut client = Client::connect(proxy);
     client.send(&["BLPOP", "{low}queue", "0"]);
     let mut observer = Client::connect(proxy);

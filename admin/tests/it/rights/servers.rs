@@ -9,13 +9,13 @@ use codis_bed::process::{Process, Spec, free_port, local, neighbour};
 use codis_bed::product::{Bed, until};
 use codis_core::resp::Value;
 
-pub const SHIPPED: &str = include_str!("../../../../conf/server-users.acl");
+pub(super) const SHIPPED: &str = include_str!("../../../../conf/server-users.acl");
 const PAGE: &str = include_str!("../../../../docs/reference/users.md");
 /// Debian's server. The others are those of `scripts/peers`.
-pub const DEBIAN: &str = "redis-7.0";
+pub(super) const DEBIAN: &str = "redis-7.0";
 
 /// Returns a bed whose daemons log in as their users. No server knows its `product_auth`.
-pub fn bed() -> Bed {
+pub(super) fn bed() -> Bed {
     let login = |user: &str| {
         format!(
             "product_auth = \"xauth\"\nproduct_auth_user = \"{user}\"\n\
@@ -39,12 +39,12 @@ fn edited(file: &str) -> String {
 }
 
 /// Sends the words of a line.
-pub fn run(client: &mut Client, line: &str) -> String {
+pub(super) fn run(client: &mut Client, line: &str) -> String {
     client.text(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// A server that codis-server-start has started.
-pub struct Server {
+pub(super) struct Server {
     pub addr: String,
     pub process: Process,
     spec: Spec,
@@ -52,12 +52,12 @@ pub struct Server {
 
 impl Server {
     /// Starts a server for a product.
-    pub async fn start(bed: &Bed, version: &str) -> Self {
+    pub(super) async fn start(bed: &Bed, version: &str) -> Self {
         Self::with_users(bed, version, SHIPPED).await
     }
 
     /// Starts the source of an import, with the user of the page.
-    pub async fn source(bed: &Bed, version: &str) -> Self {
+    pub(super) async fn source(bed: &Bed, version: &str) -> Self {
         let user = PAGE.lines().find(|it| it.starts_with("user codis-source "));
         let file = format!("{}\n{}", SHIPPED.lines().next().unwrap(), user.unwrap());
         Self::with_users(bed, version, &file).await
@@ -96,20 +96,20 @@ impl Server {
     }
 
     /// Starts it again, in the role that the sentinels have for it.
-    pub async fn restart(&mut self, sentinels: &str) {
+    pub(super) async fn restart(&mut self, sentinels: &str) {
         let spec = self.spec.clone().env("CODIS_SENTINELS", sentinels);
         self.process = spec.up().await;
     }
 
     /// Connects as the operator.
-    pub fn client(&self) -> Client {
+    pub(super) fn client(&self) -> Client {
         let mut client = Client::connect(&self.addr);
         assert_eq!(run(&mut client, "AUTH operator secret"), "OK");
         client
     }
 
     /// Sends a command as the operator. A change of role may close the connection.
-    pub fn value(&self, line: &str) -> Value {
+    pub(super) fn value(&self, line: &str) -> Value {
         let attempt = || {
             let mut client = Client::connect(&self.addr);
             client.try_run(&["AUTH", "operator", "secret"])?;
@@ -118,17 +118,17 @@ impl Server {
         (0..5).find_map(|_| attempt()).unwrap()
     }
 
-    pub fn run(&self, line: &str) -> String {
+    pub(super) fn run(&self, line: &str) -> String {
         self.value(line).text()
     }
 
-    pub fn info(&self, field: &str) -> String {
+    pub(super) fn info(&self, field: &str) -> String {
         let info = self.run("INFO");
         let value = |line: &str| Some(line.strip_prefix(field)?.strip_prefix(':')?.to_owned());
         info.lines().find_map(value).unwrap_or_default()
     }
 
-    pub async fn until_follows(&self, master: &Self) {
+    pub(super) async fn until_follows(&self, master: &Self) {
         until("the replica is in sync", async || {
             master.addr == format!("127.0.0.1:{}", self.info("master_port"))
                 && self.info("master_link_status") == "up"
@@ -138,7 +138,7 @@ impl Server {
 
     /// Asserts that it has denied nothing but the dashboard's wrong password. Returns the commands
     /// that it has run.
-    pub fn audit(&self) -> BTreeSet<String> {
+    pub(super) fn audit(&self) -> BTreeSet<String> {
         let log = self.value("ACL LOG 128");
         let probe = "count 1 reason auth context toplevel object AUTH username codis-dashboard ";
         let entries = log.as_array().unwrap().iter().map(|it| it.text());
@@ -148,7 +148,7 @@ impl Server {
     }
 
     /// Returns the commands that it has run.
-    pub fn commands(&self) -> BTreeSet<String> {
+    pub(super) fn commands(&self) -> BTreeSet<String> {
         let stats = self.run("INFO commandstats");
         let name = |line: &str| Some(line.strip_prefix("cmdstat_")?.split_once(':')?.0.to_owned());
         stats.lines().filter_map(name).collect()

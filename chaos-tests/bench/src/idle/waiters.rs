@@ -16,7 +16,7 @@ use crate::shape::Waiting;
 const BLOCKED_POLL: Duration = Duration::from_millis(50);
 
 /// Returns the connections once all of them wait at the proxy.
-pub async fn begin(
+pub(crate) async fn begin(
     proxy: SocketAddr,
     mut connections: Vec<Stream>,
     waiting: Waiting,
@@ -45,7 +45,7 @@ pub async fn begin(
 }
 
 /// Sends an element or a message to each connection, checks that it arrives, and closes them.
-pub async fn serve(
+pub(crate) async fn serve(
     proxy: SocketAddr,
     mut connections: Vec<Stream>,
     waiting: Waiting,

@@ -12,7 +12,7 @@ const READ_BYTES: usize = 4096;
 const SOURCES: u64 = 200;
 
 /// The address of client number `client`: one of a few hundred.
-pub fn source(client: u64) -> Ipv4Addr {
+pub(crate) fn source(client: u64) -> Ipv4Addr {
     Ipv4Addr::new(127, 79, (client % SOURCES) as u8, 1)
 }
 
@@ -22,7 +22,7 @@ impl Load {
     ///
     /// # Errors
     /// As [`closed`](Self::closed).
-    pub fn churn(&mut self, requests: u64, parallel: usize) -> Result<Seen, Failure> {
+    pub(crate) fn churn(&mut self, requests: u64, parallel: usize) -> Result<Seen, Failure> {
         let mut watch = Watch::new(&self.stop, self.now())?;
         let mut left = requests;
         self.connections.clear();

@@ -13,7 +13,7 @@ const SHOWN_BYTES: usize = 80;
 /// Why a load cannot continue.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// An I/O error.
     #[error("connection {0}")]
     Io(#[from] io::Error),
@@ -50,7 +50,7 @@ struct Sent {
 
 /// A connection that does not block.
 #[derive(Debug)]
-pub struct Connection {
+pub(crate) struct Connection {
     stream: Stream,
     out: Vec<u8>,
     /// Bytes of `out` that are sent.
@@ -66,7 +66,7 @@ impl Connection {
     ///
     /// # Errors
     /// The stream cannot be set up.
-    pub fn new(stream: Stream, read_bytes: usize) -> io::Result<Self> {
+    pub(crate) fn new(stream: Stream, read_bytes: usize) -> io::Result<Self> {
         stream.socket().set_nodelay(true)?;
         stream.socket().set_nonblocking(true)?;
         Ok(Self {
@@ -80,12 +80,12 @@ impl Connection {
     }
 
     /// Requests without a reply.
-    pub fn in_flight(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
     /// Queues request `number`; [`flush`](Self::flush) sends it.
-    pub fn push(&mut self, script: &Script, number: u32, due: u64) {
+    pub(crate) fn push(&mut self, script: &Script, number: u32, due: u64) {
         script.write(number, &mut self.out);
         self.in_flight.push_back(Sent { number, due });
     }
@@ -94,7 +94,7 @@ impl Connection {
     ///
     /// # Errors
     /// The connection is broken.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         while self.out_sent < self.out.len() {
             match self.stream.write(&self.out[self.out_sent..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -117,7 +117,7 @@ impl Connection {
     ///
     /// # Errors
     /// The connection is broken or a reply is wrong.
-    pub fn receive(
+    pub(crate) fn receive(
         &mut self,
         script: &Script,
         mut answered: impl FnMut(u64),

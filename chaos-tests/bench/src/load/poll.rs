@@ -17,7 +17,7 @@ const EVENTS_MAX: usize = 256;
 const TIMER: u64 = u64::MAX;
 
 /// Edge-triggered readiness.
-pub struct Poll {
+pub(crate) struct Poll {
     epoll: OwnedFd,
     timer: OwnedFd,
     events: Vec<epoll::Event>,
@@ -28,7 +28,7 @@ impl Poll {
     ///
     /// # Errors
     /// A system call failed.
-    pub fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
@@ -46,7 +46,7 @@ impl Poll {
     ///
     /// # Errors
     /// A system call failed.
-    pub fn add(&self, socket: &impl AsFd, index: usize) -> io::Result<()> {
+    pub(super) fn add(&self, socket: &impl AsFd, index: usize) -> io::Result<()> {
         use epoll::EventFlags as Flags;
         let data = epoll::EventData::new_u64(index as u64);
         let flags = Flags::IN | Flags::OUT | Flags::RDHUP | Flags::ET;
@@ -57,7 +57,7 @@ impl Poll {
     ///
     /// # Errors
     /// A system call failed.
-    pub fn wake_after(&self, span: Duration) -> io::Result<()> {
+    pub(crate) fn wake_after(&self, span: Duration) -> io::Result<()> {
         let none = Timespec {
             tv_sec: 0,
             tv_nsec: 0,
@@ -74,7 +74,7 @@ impl Poll {
     ///
     /// # Errors
     /// A system call failed.
-    pub fn wait(&mut self, span: Duration) -> io::Result<Vec<usize>> {
+    pub(super) fn wait(&mut self, span: Duration) -> io::Result<Vec<usize>> {
         let span = timespec(span);
         self.events.clear();
         match epoll::wait(&self.epoll, spare_capacity(&mut self.events), Some(&span)) {

@@ -10,7 +10,7 @@ use super::{STALL_MAX, connect};
 
 /// Where clients connect, and how.
 #[derive(Clone, Debug)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// The address.
     pub addr: SocketAddr,
     /// The configuration of clients, if the port uses TLS.
@@ -19,7 +19,7 @@ pub struct Endpoint {
 
 /// An open connection.
 #[derive(Debug)]
-pub enum Stream {
+pub(crate) enum Stream {
     /// Without TLS.
     Plain(TcpStream),
     /// With TLS, after the handshake.
@@ -37,7 +37,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// The connection or its handshake fails.
-    pub fn connect(&self, from: Ipv4Addr) -> io::Result<Stream> {
+    pub(crate) fn connect(&self, from: Ipv4Addr) -> io::Result<Stream> {
         let mut socket = connect(self.addr, from)?;
         let Some(config) = &self.tls else {
             return Ok(Stream::Plain(socket));
@@ -53,7 +53,7 @@ impl Endpoint {
 
 impl Stream {
     /// Returns the socket.
-    pub fn socket(&self) -> &TcpStream {
+    pub(crate) fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
             Self::Tls(tls) => &tls.sock,

@@ -19,7 +19,7 @@ impl Load {
     ///
     /// # Errors
     /// A connection breaks, a reply is wrong or none comes, or the load is stopped.
-    pub fn wake(&self, requests: u64) -> Result<Seen, Failure> {
+    pub(crate) fn wake(&self, requests: u64) -> Result<Seen, Failure> {
         let (mut consumer, mut producer) = (self.open_blocking()?, self.open_blocking()?);
         let (mut pop, mut push) = (Vec::new(), Vec::new());
         encode_command(&mut pop, &["BRPOP", "jobs", "0"]);

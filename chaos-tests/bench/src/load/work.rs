@@ -47,7 +47,7 @@ struct Template {
 
 /// A request and its reply, ready to be filled in.
 #[derive(Clone, Debug)]
-pub struct Script {
+pub(crate) struct Script {
     work: Work,
     request: Template,
     reply: Template,
@@ -55,7 +55,7 @@ pub struct Script {
 
 /// The result of checking the bytes received so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reply {
+pub(crate) enum Reply {
     /// The start of the right reply.
     Partial,
     /// The right reply, of that many bytes.
@@ -119,7 +119,7 @@ impl Template {
 
 impl Script {
     /// The script of `work`.
-    pub fn new(work: Work) -> Self {
+    pub(crate) fn new(work: Work) -> Self {
         let (mut request, mut reply) = (Template::new(), Template::new());
         let (name, writes) = match work.command {
             Command::Get => ("GET", false),
@@ -147,17 +147,17 @@ impl Script {
     }
 
     /// What it is a script of.
-    pub const fn work(&self) -> &Work {
+    pub(crate) const fn work(&self) -> &Work {
         &self.work
     }
 
     /// Bytes of a reply.
-    pub const fn reply_len(&self) -> usize {
+    pub(crate) const fn reply_len(&self) -> usize {
         self.reply.bytes.len()
     }
 
     /// Appends request `number` to `out`.
-    pub fn write(&self, number: u32, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, number: u32, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&self.request.bytes);
         for &(gap, key) in &self.request.gaps {
@@ -168,7 +168,7 @@ impl Script {
     }
 
     /// Compares the received bytes with the reply to request `number`.
-    pub fn check(&self, number: u32, came: &[u8]) -> Reply {
+    pub(crate) fn check(&self, number: u32, came: &[u8]) -> Reply {
         let wanted = &self.reply.bytes;
         let len = came.len().min(wanted.len());
         let mut at = 0;

@@ -29,7 +29,7 @@ impl Machine {
     ///
     /// # Errors
     /// A program does not report its version.
-    pub fn here(programs: &Programs) -> anyhow::Result<Self> {
+    pub(crate) fn here(programs: &Programs) -> anyhow::Result<Self> {
         let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let model = cpuinfo.lines().find_map(|line| {
             let (key, value) = line.split_once(':')?;

@@ -134,7 +134,7 @@ fn row(name: &str, line: &ContenderResults) -> Vec<String> {
 }
 
 /// Formats the median with `digits` decimals; empty if there is no figure.
-pub fn median(figure: Option<Figure>, digits: usize) -> String {
+pub(crate) fn median(figure: Option<Figure>, digits: usize) -> String {
     figure.map_or_else(String::new, |figure| format!("{:.digits$}", figure.median))
 }
 

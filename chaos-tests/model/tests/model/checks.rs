@@ -3,11 +3,16 @@
 use codis_model::Fault::{self, ServerCrash, SilentStart};
 use codis_model::{Bound, Check, Counterexample, Invariant, Safeguard};
 
-pub const NO_FAULT: Bound = bound(2, 1, 0, &[]);
-pub const CRASH: Bound = bound(2, 1, 1, &[ServerCrash]);
-pub const SILENT_START: Bound = bound(2, 1, 1, &[ServerCrash, SilentStart]);
+pub(crate) const NO_FAULT: Bound = bound(2, 1, 0, &[]);
+pub(crate) const CRASH: Bound = bound(2, 1, 1, &[ServerCrash]);
+pub(crate) const SILENT_START: Bound = bound(2, 1, 1, &[ServerCrash, SilentStart]);
 
-pub const fn bound(servers: u8, elections: u8, faults: u8, kinds: &'static [Fault]) -> Bound {
+pub(crate) const fn bound(
+    servers: u8,
+    elections: u8,
+    faults: u8,
+    kinds: &'static [Fault],
+) -> Bound {
     Bound {
         servers,
         elections,
@@ -17,7 +22,7 @@ pub const fn bound(servers: u8, elections: u8, faults: u8, kinds: &'static [Faul
 }
 
 /// Returns the same check for a group with older programs, which only timers protect.
-pub const fn unfenced(check: Check) -> Check {
+pub(crate) const fn unfenced(check: Check) -> Check {
     Check {
         has_fence: false,
         ..check
@@ -25,7 +30,7 @@ pub const fn unfenced(check: Check) -> Check {
 }
 
 /// Returns and prints a counterexample that is due to what `check` leaves out.
-pub fn counterexample(check: Check) -> Counterexample {
+pub(crate) fn counterexample(check: Check) -> Counterexample {
     let found = check.run(1).counterexample;
     let found = found.unwrap_or_else(|| panic!("no counterexample: {check:?}"));
     let safeguard = check.removed.map(|it| format!("{it:?}"));
@@ -35,11 +40,11 @@ pub fn counterexample(check: Check) -> Counterexample {
     found
 }
 
-pub fn holds(bound: Bound, threads: usize) {
+pub(crate) fn holds(bound: Bound, threads: usize) {
     passes(Check::of(bound), threads);
 }
 
-pub fn passes(check: Check, threads: usize) {
+pub(crate) fn passes(check: Check, threads: usize) {
     let outcome = check.run(threads);
     if let Some(found) = outcome.counterexample {
         panic!("{check:?}\n{found}");
@@ -48,7 +53,7 @@ pub fn passes(check: Check, threads: usize) {
     println!("{} states: {:?}", outcome.states, check.bound);
 }
 
-pub fn without(safeguard: Safeguard, bound: Bound) -> Check {
+pub(crate) fn without(safeguard: Safeguard, bound: Bound) -> Check {
     Check {
         removed: Some(safeguard),
         ..Check::of(bound)
@@ -56,7 +61,7 @@ pub fn without(safeguard: Safeguard, bound: Bound) -> Check {
 }
 
 /// Asserts that a run erases the last copy of a write, and has this step.
-pub fn loses(safeguard: Safeguard, bound: Bound, step: &str) {
+pub(crate) fn loses(safeguard: Safeguard, bound: Bound, step: &str) {
     let found = counterexample(Check {
         invariants: &[Invariant::LastCopy],
         ..without(safeguard, bound)

@@ -10,7 +10,7 @@ use codis_peers::session::Session;
 use super::probe::{ask, fill};
 
 /// Keeps a server busy for `ARGV[1]` microseconds without writing.
-pub const BUSY_SCRIPT: &str = "local function now() local t = redis.call('TIME') \
+pub(crate) const BUSY_SCRIPT: &str = "local function now() local t = redis.call('TIME') \
     return t[1] * 1e6 + t[2] end local stop = now() + ARGV[1] while now() < stop do end return 1";
 /// Returns the microseconds that a union of `ARGV[1]` times the same set takes.
 const UNION_SCRIPT: &str = "local keys = {} for n = 1, ARGV[1] do keys[n] = KEYS[1] end \
@@ -21,7 +21,7 @@ const ELEMENTS: usize = 5000;
 const VALUE_BYTES: usize = 10 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Burst {
+pub(crate) enum Burst {
     /// One write that takes about this long at the master, and then again at each replica.
     SlowWrite(Duration),
     SlowRead(Duration),
@@ -35,7 +35,12 @@ pub enum Burst {
 
 impl Burst {
     /// Returns how long the client waited. The keys begin with `key`, which `servers` own.
-    pub fn send(self, proxies: &[Addr], servers: &[Addr], key: &str) -> anyhow::Result<Duration> {
+    pub(super) fn send(
+        self,
+        proxies: &[Addr],
+        servers: &[Addr],
+        key: &str,
+    ) -> anyhow::Result<Duration> {
         let (mut session, began) = (Session::new(proxies[0].clone()), Instant::now());
         match self {
             Self::SlowWrite(time) => return write_slowly(&mut session, key, time),

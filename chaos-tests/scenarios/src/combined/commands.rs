@@ -22,7 +22,7 @@ const MOVED: Step = Expect(SlotsIdle, secs(30));
 /// Longer than a subscriber may stay connected without its messages.
 const SILENCE: Duration = secs(9);
 
-pub fn all() -> Vec<Script> {
+pub(crate) fn all() -> Vec<Script> {
     [queues(), subscribers(), processes(), reads()].concat()
 }
 

@@ -7,7 +7,7 @@ use codis_cluster::hosts::{Block, Defect, Filter};
 use codis_cluster::layout::{Host, Layout, Member, Net, Role};
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// `kill -9`; the process restarts after 1 s.
     Kill(Member),
     /// `kill -9`; the process stays down until healed.
@@ -55,20 +55,20 @@ pub enum Fault {
 
 impl Fault {
     /// Returns true for a switchover or a migration.
-    pub const fn is_planned(&self) -> bool {
+    pub(crate) const fn is_planned(&self) -> bool {
         matches!(self, Self::Move(..) | Self::Switchover(_))
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Limit {
+pub(super) enum Limit {
     Memory,
     Clients,
 }
 
 impl Limit {
     /// The setting, and its value in `conf/server.conf`.
-    pub const fn setting(self) -> (&'static str, &'static str) {
+    pub(crate) const fn setting(self) -> (&'static str, &'static str) {
         match self {
             Self::Memory => ("maxmemory", "0"),
             Self::Clients => ("maxclients", "10000"),
@@ -77,7 +77,7 @@ impl Limit {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Partition {
+pub(crate) struct Partition {
     pub filter: Filter,
     pub is_one_way: bool,
     pub is_flapping: bool,
@@ -85,7 +85,7 @@ pub struct Partition {
 
 impl Partition {
     /// Between two sets of hosts, both ways.
-    pub fn between(from: &[Host], to: &[Host], block: Block) -> Self {
+    pub(crate) fn between(from: &[Host], to: &[Host], block: Block) -> Self {
         let filter = Filter {
             from: from.to_vec(),
             to: to.to_vec(),
@@ -100,23 +100,23 @@ impl Partition {
     }
 
     /// Between these hosts and all others.
-    pub fn around(side: &[Host], block: Block) -> Self {
+    pub(crate) fn around(side: &[Host], block: Block) -> Self {
         Self::between(side, &others(side), block)
     }
 
     /// Between the two servers of a group; their hosts have no other traffic.
-    pub fn replication(group: u32, block: Block) -> Self {
+    pub(super) fn replication(group: u32, block: Block) -> Self {
         Self::between(&[master(group).host], &[replica(group).host], block)
     }
 
     /// Only what the first side sends to `port`.
-    pub const fn only_port(mut self, port: u16) -> Self {
+    pub(crate) const fn only_port(mut self, port: u16) -> Self {
         self.filter.port = Some(port);
         self.is_one_way = true;
         self
     }
 
-    pub fn filters(&self) -> Vec<Filter> {
+    pub(crate) fn filters(&self) -> Vec<Filter> {
         let mut back = self.filter.clone();
         std::mem::swap(&mut back.from, &mut back.to);
         let back = (!self.is_one_way).then_some(back);
@@ -124,18 +124,18 @@ impl Partition {
     }
 }
 
-pub fn others(side: &[Host]) -> Vec<Host> {
+pub(crate) fn others(side: &[Host]) -> Vec<Host> {
     let all = Host::ALL.into_iter();
     all.filter(|host| !side.contains(host)).collect()
 }
 
 /// The host of that number, 1..=6.
-pub const fn host(number: usize) -> Host {
+pub(crate) const fn host(number: usize) -> Host {
     Host::ALL[number - 1]
 }
 
 /// The members that have `role`, by port and then by host.
-pub fn members(role: Role) -> Vec<Member> {
+pub(crate) fn members(role: Role) -> Vec<Member> {
     let mut members = Layout::six_hosts(Net::ISOLATED).members;
     members.retain(|member| member.role == role);
     members.sort_by_key(|member| (member.addr.port(), member.host));
@@ -143,12 +143,12 @@ pub fn members(role: Role) -> Vec<Member> {
 }
 
 /// The server that starts as the master of `group`.
-pub fn master(group: u32) -> Member {
+pub(crate) fn master(group: u32) -> Member {
     members(Role::Redis { group }).swap_remove(0)
 }
 
 /// The server that starts as the replica of `group`.
-pub fn replica(group: u32) -> Member {
+pub(crate) fn replica(group: u32) -> Member {
     members(Role::Redis { group }).swap_remove(1)
 }
 

@@ -24,16 +24,16 @@ fn script(name: &'static str, about: &str, replicas: u8, steps: &[Step]) -> Scri
     Script::new(name, about, WriteAck::Replicas(replicas), steps)
 }
 
-pub const fn secs(seconds: u64) -> Duration {
+pub(crate) const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-pub const fn cut(partition: Partition) -> Step {
+pub(crate) const fn cut(partition: Partition) -> Step {
     Inject(Fault::Partition(partition))
 }
 
 /// The process with `role` on the host of that number, which the layout must have.
-pub fn on(number: usize, role: Role) -> Member {
+pub(crate) fn on(number: usize, role: Role) -> Member {
     let mut members = members(role);
     members.retain(|member| member.host == host(number));
     members.swap_remove(0)

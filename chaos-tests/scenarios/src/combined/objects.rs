@@ -18,7 +18,7 @@ use codis_core::rng::SplitMix64;
 use codis_peers::load::{Clients, Control};
 use codis_peers::session::{CONNECTION_FAILED, Session};
 
-pub use checker::{Failover, Finding, check, excerpt};
+pub(crate) use checker::{Failover, Finding, check, excerpt};
 
 /// How long the clients use one key.
 const KEY_TIME: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ const MALFORMED: u64 = u64::MAX;
 
 /// A command. Each value and element is positive and is written once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
+pub(crate) enum Call {
     Get,
     Set(u64),
     Incr,
@@ -47,7 +47,7 @@ pub enum Call {
 
 /// A command that has a reply, or that may have had an effect.
 #[derive(Clone, Copy, Debug)]
-pub struct Event {
+pub(crate) struct Event {
     pub call: Call,
     /// 0 stands for null and for `OK`, and `None` for an unknown outcome.
     pub reply: Option<u64>,
@@ -57,7 +57,7 @@ pub struct Event {
 
 /// The history of one key.
 #[derive(Clone, Debug)]
-pub struct Record {
+pub(crate) struct Record {
     /// The name of the lanes in its slot.
     pub lane: u32,
     pub key: String,
@@ -67,7 +67,7 @@ pub struct Record {
 }
 
 /// The clients of all objects.
-pub struct Objects {
+pub(crate) struct Objects {
     clients: Clients<Vec<(Key, Event)>>,
     proxies: Vec<Addr>,
 }
@@ -101,7 +101,7 @@ const ROLES: [(Kind, Choice); 6] = [
 
 impl Objects {
     /// Starts the clients. Each of `places` is the name of a slot's lanes and a prefix for keys.
-    pub fn start(
+    pub(super) fn start(
         proxies: &[Addr],
         places: impl Iterator<Item = (u32, String)>,
     ) -> io::Result<Self> {
@@ -124,7 +124,7 @@ impl Objects {
     }
 
     /// Stops the clients, reads every register and counter, and empties every queue.
-    pub fn stop(self, read_max: Duration) -> io::Result<Vec<Record>> {
+    pub(super) fn stop(self, read_max: Duration) -> io::Result<Vec<Record>> {
         let mut histories = BTreeMap::<_, Vec<_>>::new();
         for (key, event) in self.clients.try_stop()?.into_iter().flatten() {
             histories.entry(key).or_default().push(event);

@@ -26,7 +26,7 @@ const CRASHES: u32 = 50;
 const REPLY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Kills the group's master once the group takes writes, and restarts it at once.
     Crash { group: u32, needs_member: bool },
     /// Kills the group's master once it has a member. It restarts after 1 s.
@@ -53,7 +53,7 @@ pub enum Action {
 
 /// The only excuses for a loss in `crash-loop` and `old-disks`.
 #[derive(Clone, Debug, Default)]
-pub struct Excuses {
+pub(crate) struct Excuses {
     /// The groups that may lose writes, if the product reports that.
     pub reportable: BTreeSet<u32>,
     /// The crashes of masters whose in-sync set was empty, with their groups.
@@ -62,7 +62,7 @@ pub struct Excuses {
 
 impl Excuses {
     /// Returns the excuse for `gap` in a slot of `owners`, or the promise that it breaks.
-    pub fn excuse(
+    pub(crate) fn excuse(
         &self,
         gap: &Gap,
         owners: &[u32],

@@ -13,7 +13,7 @@ const COMMAND_MAX: Duration = Duration::from_secs(15);
 const FAILING_WRITES: &str = "Writes are failing";
 
 #[derive(Clone, Debug)]
-pub struct Operator {
+pub(crate) struct Operator {
     program: PathBuf,
     dashboards: String,
     patience: Duration,
@@ -21,14 +21,14 @@ pub struct Operator {
 
 /// The result of a command.
 #[derive(Clone, Debug, Default)]
-pub struct Printed {
+pub(crate) struct Printed {
     pub is_ok: bool,
     pub table: String,
     pub notes: String,
 }
 
 impl Operator {
-    pub fn new(layout: &Layout, programs: &Programs) -> Self {
+    pub(super) fn new(layout: &Layout, programs: &Programs) -> Self {
         Self {
             program: programs.file("codis-admin"),
             dashboards: format!("--dashboard={}", layout.dashboard_list()),
@@ -37,7 +37,7 @@ impl Operator {
     }
 
     /// Returns an operator who calls only this dashboard, and waits so long for a command.
-    pub fn at(&self, dashboard: &Addr, patience: Duration) -> Self {
+    pub(crate) fn at(&self, dashboard: &Addr, patience: Duration) -> Self {
         Self {
             program: self.program.clone(),
             dashboards: format!("--dashboard={dashboard}"),
@@ -46,12 +46,12 @@ impl Operator {
     }
 
     /// Runs `codis-admin` with the words of `line`.
-    pub async fn run(&self, line: &str) -> Printed {
+    pub(super) async fn run(&self, line: &str) -> Printed {
         let words: Vec<_> = line.split_whitespace().collect();
         self.run_words(&words).await
     }
 
-    pub async fn run_words(&self, words: &[&str]) -> Printed {
+    pub(crate) async fn run_words(&self, words: &[&str]) -> Printed {
         let output = tokio::process::Command::new(&self.program)
             .arg(&self.dashboards)
             .args(words)
@@ -72,26 +72,26 @@ impl Operator {
         }
     }
 
-    /// Returns true if `codis-admin status` exits 0, or the older listings show nothing wrong.
-    pub async fn sees_nothing_wrong(&self) -> bool {
+    /// Returns true if `codis-admin status` exits 0, or the listings of Codis 3.2 show nothing wrong.
+    pub(crate) async fn sees_nothing_wrong(&self) -> bool {
         let (status, listings) = tokio::join!(self.run("status"), self.status());
         status.is_ok || listings.is_clean()
     }
 
     /// Returns the findings of `codis-admin status`, or `None` if it fails without naming one.
-    pub async fn findings(&self) -> Option<Vec<Finding>> {
+    pub(super) async fn findings(&self) -> Option<Vec<Finding>> {
         Some(self.whole_status().await?.findings)
     }
 
     /// Returns all of `codis-admin status`, or `None` if no dashboard has answered.
-    pub async fn whole_status(&self) -> Option<Status> {
+    pub(crate) async fn whole_status(&self) -> Option<Status> {
         let printed = self.run("status --output json").await;
         let status: Status = serde_json::from_str(&printed.table).ok()?;
         (printed.is_ok || !status.findings.is_empty()).then_some(status)
     }
 
     /// `--group-status` and `--proxy-status` together.
-    pub async fn status(&self) -> Printed {
+    pub(super) async fn status(&self) -> Printed {
         let (groups, proxies) =
             tokio::join!(self.run("--group-status"), self.run("--proxy-status"));
         Printed {
@@ -109,16 +109,14 @@ impl Printed {
         self.is_ok && self.notes.is_empty() && self.table.lines().all(is_fine)
     }
 
-    pub fn reports_failing_writes(&self) -> bool {
+    pub(crate) fn reports_failing_writes(&self) -> bool {
         self.notes.contains(FAILING_WRITES)
     }
 
     /// The arguments of the complete command with which a status offers to accept a loss.
-    pub fn advised_promotion(&self) -> Option<&str> {
+    pub(crate) fn advised_promotion(&self) -> Option<&str> {
         self.notes.lines().find_map(|line| {
-            // Released dashboards advise the flag form.
-            let forms = ["group promote ", "--promote-server --gid"];
-            let command = &line[forms.iter().find_map(|form| line.find(form))?..];
+            let command = &line[line.find("group promote ")?..];
             Some(&command[..command.find("--force")? + "--force".len()])
         })
     }

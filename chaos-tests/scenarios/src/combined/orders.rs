@@ -20,11 +20,11 @@ use super::redundancy::{
 use super::{Event, Script, Step, older};
 
 /// The group of these scripts. A third server shares no host with its first two.
-pub const GROUP: u32 = 2;
+pub(crate) const GROUP: u32 = 2;
 const ADD_THIRD: Step = Inject(Fault::PreferredReplica(GROUP));
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action {
+pub(crate) enum Action {
     /// From now on, sentinels, dashboards and proxies reach these processes through relays.
     Relay(Vec<Addr>),
     /// The server's relay will hold the next such order.
@@ -53,7 +53,7 @@ pub enum Action {
 
 /// The order that a script delays.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Order {
+pub(crate) struct Order {
     pub from: Role,
     pub to: Addr,
     /// Bytes that only such an order contains.
@@ -70,7 +70,7 @@ const FOLLOW: &[u8] = b"OF\r\n$10\r\n10.";
 
 /// What happens to the sender while its order is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sender {
+pub(crate) enum Sender {
     Runs,
     /// The order is the last packet that leaves its host.
     CutOff,
@@ -232,7 +232,7 @@ fn replications() -> Vec<Script> {
 }
 
 /// The scripts in which a leader meets a busy, unreachable or misdirected server.
-pub fn elections() -> Vec<Script> {
+pub(crate) fn elections() -> Vec<Script> {
     let single = vec![switchovers_with_min_sync(), leader_without_replica()];
     [single, busy_servers(), following_masters()].concat()
 }

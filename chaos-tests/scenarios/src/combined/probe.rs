@@ -20,10 +20,10 @@ const JOB_TIME: Duration = Duration::from_millis(20);
 const INVALIDATION_MAX: Duration = Duration::from_secs(2);
 
 /// Returns what the clients saw, or fails with the broken promise.
-pub type Check = Box<dyn FnOnce() -> anyhow::Result<String>>;
+pub(crate) type Check = Box<dyn FnOnce() -> anyhow::Result<String>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Probe {
+pub(crate) enum Probe {
     /// Clients in `BLPOP` at the first proxy, which is then lost, take no later job.
     Waiters,
     /// `BLMOVE` and `XREADGROUP` deliver no job twice.
@@ -42,7 +42,7 @@ pub enum Probe {
 
 impl Probe {
     /// Starts the clients. Their keys begin with `key`.
-    pub fn begin(self, proxies: &[Addr], key: &str) -> anyhow::Result<Check> {
+    pub(super) fn begin(self, proxies: &[Addr], key: &str) -> anyhow::Result<Check> {
         let [first, second] = proxies else {
             anyhow::bail!("expected two proxies");
         };
@@ -59,7 +59,7 @@ impl Probe {
     }
 }
 
-pub fn ask(session: &mut Session, words: &[&str]) -> anyhow::Result<Value> {
+pub(crate) fn ask(session: &mut Session, words: &[&str]) -> anyhow::Result<Value> {
     let answer = session.call(words).answer;
     answer.map_err(|text| anyhow!("{} failed: {text}", words[0]))
 }
@@ -77,7 +77,12 @@ fn open(proxy: &Addr, setup: &[&[&str]], words: &[&str]) -> anyhow::Result<Clien
 }
 
 /// Runs `call`, a Lua statement with the number `n`, `count` times on `key`.
-pub fn fill(session: &mut Session, key: &str, count: usize, call: &str) -> anyhow::Result<()> {
+pub(crate) fn fill(
+    session: &mut Session,
+    key: &str,
+    count: usize,
+    call: &str,
+) -> anyhow::Result<()> {
     let script = format!("for n = 1, {count} do redis.call({call}) end return 1");
     ask(session, &["EVAL", &script, "1", key]).map(drop)
 }

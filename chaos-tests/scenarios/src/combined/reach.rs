@@ -24,7 +24,7 @@ fn patient(name: &'static str, about: &str, steps: &[Step]) -> Script {
 }
 
 /// The short scripts.
-pub fn reach() -> Vec<Script> {
+pub(crate) fn reach() -> Vec<Script> {
     let lost = |name, about, fault| {
         let steps = [
             Inject(fault),

@@ -14,7 +14,7 @@ pub const REBOOT_ABOUT: &str =
     "everything restarts cleanly in a random order; for even seeds, one host stays down";
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Starts a client for each group that deletes keys, so that the newer copy is the smaller one.
     BeginDeletions,
     /// Waits until all processes have ended.

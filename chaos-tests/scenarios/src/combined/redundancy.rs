@@ -22,12 +22,12 @@ use super::named::{on, secs};
 use super::{Burst, Probe, Script, Step};
 
 /// `sentinel_down_after` in `conf/dashboard.toml`.
-pub const SHIPPED_DOWN_AFTER: Duration = secs(5);
-pub const STEP_MAX: Duration = secs(15);
-pub const REDUNDANT: Step = Expect(Redundant, STEP_MAX);
-pub const RESUMED: Step = Expect(WritesResume, STEP_MAX);
+pub(crate) const SHIPPED_DOWN_AFTER: Duration = secs(5);
+pub(crate) const STEP_MAX: Duration = secs(15);
+pub(crate) const REDUNDANT: Step = Expect(Redundant, STEP_MAX);
+pub(crate) const RESUMED: Step = Expect(WritesResume, STEP_MAX);
 /// The dashboard polls each second, and accepts a promotion by what it saw last.
-pub const POLLED: Step = Pause(millis(1500));
+pub(crate) const POLLED: Step = Pause(millis(1500));
 
 /// All scripts of this kind.
 pub fn redundancy() -> Vec<Script> {
@@ -53,12 +53,12 @@ pub fn redundancy() -> Vec<Script> {
     .concat()
 }
 
-pub const fn millis(count: u64) -> Duration {
+pub(crate) const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
 /// Returns a script that may lose no write, and must end with a clean status.
-pub fn script(name: &'static str, about: &str, steps: &[Step]) -> Script {
+pub(crate) fn script(name: &'static str, about: &str, steps: &[Step]) -> Script {
     let steps = [&[ForbidLoss], steps].concat();
     Script {
         ends_clean: true,
@@ -68,7 +68,7 @@ pub fn script(name: &'static str, about: &str, steps: &[Step]) -> Script {
 }
 
 /// Returns a script in which no client may get an error.
-pub fn without_errors(name: &'static str, about: &str, steps: &[Step]) -> Script {
+pub(crate) fn without_errors(name: &'static str, about: &str, steps: &[Step]) -> Script {
     Script {
         errors_only_in: Some(0),
         is_patient: true,

@@ -15,7 +15,7 @@ use super::{Script, Step};
 /// The group of the victims. The host of its master also has the replica of group 1.
 const GROUP: u32 = 2;
 /// How long replication is dropped before the fault: too short to remove a member.
-pub const DROPPED: Duration = Duration::from_millis(100);
+pub(crate) const DROPPED: Duration = Duration::from_millis(100);
 const RESUME_MAX: Duration = Duration::from_secs(15);
 
 /// Each fault with one replica, and with two.

@@ -54,7 +54,7 @@ const STEP_MAX: Duration = secs(90);
 const CURRENT_SECONDS: u64 = 4;
 
 #[derive(Clone, Debug)]
-pub enum Drill {
+pub(crate) enum Drill {
     Crash(crash::Crash),
     /// This group loses its standby replicas.
     Latency(u32),
@@ -106,7 +106,11 @@ pub fn site_work(seed: u64) -> Script {
     script("site-work", about, Drill::Work(standby))
 }
 
-pub async fn run(drill: &Drill, script: &Script, options: &Options) -> anyhow::Result<Verdict> {
+pub(crate) async fn run(
+    drill: &Drill,
+    script: &Script,
+    options: &Options,
+) -> anyhow::Result<Verdict> {
     anyhow::ensure!(
         script.write_ack == WriteAck::Sync,
         "a standby zone needs --write-ack sync"

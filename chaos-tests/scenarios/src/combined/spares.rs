@@ -15,7 +15,7 @@ pub const REPLACE_HOSTS_ABOUT: &str =
 pub const REPLACE_ZONE_ABOUT: &str = "one of three zones is lost, and spares replace its servers";
 
 /// Each zone has a data host, and a host with a sentinel and spares.
-pub const ZONES: [(&str, [Host; 2]); 3] = [
+pub(crate) const ZONES: [(&str, [Host; 2]); 3] = [
     ("zone-1", [host(1), host(4)]),
     ("zone-2", [host(2), host(5)]),
     ("zone-3", [host(3), host(6)]),
@@ -25,7 +25,7 @@ const REPLACE_AFTER: Duration = secs(3);
 const SPARES_PER_HOST: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Adds the spares, and names the [`ZONES`] if asked. No command may follow.
     SetUp { has_zones: bool },
     /// Cuts the power of these hosts, and waits until the status shows two copies of every group.

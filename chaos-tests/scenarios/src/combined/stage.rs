@@ -55,9 +55,9 @@ const WARM_UP_MAX: Duration = Duration::from_secs(30);
 const HOLD_MARGIN: Duration = Duration::from_secs(5);
 /// Each group has two slots with clients: one stays, and one may move. The lanes of the moving slot
 /// are named by the group's id plus this.
-pub const MOVING: u32 = 10;
+pub(crate) const MOVING: u32 = 10;
 
-pub struct Stage<'a> {
+pub(crate) struct Stage<'a> {
     cluster: &'a mut Cluster,
     operator: Operator,
     workload: Workload,
@@ -131,8 +131,7 @@ async fn prepare_applications(
     script: &Script,
 ) -> anyhow::Result<Vec<Lane>> {
     let mut lanes = Vec::new();
-    // `--bin-dir` may name a release that has neither pins nor these commands.
-    if script.applications.is_empty() || !operator.run("db --help").await.is_ok {
+    if script.applications.is_empty() {
         return Ok(lanes);
     }
     for &group in &script.applications {
@@ -182,7 +181,7 @@ fn pace(script: &Script) -> Pace {
 
 impl<'a> Stage<'a> {
     /// Starts the workload, and returns when its first writes are on both disks of each group.
-    pub async fn new(
+    pub(super) async fn new(
         cluster: &'a mut Cluster,
         programs: &Programs,
         script: &Script,
@@ -247,7 +246,7 @@ impl<'a> Stage<'a> {
         Ok(stage)
     }
 
-    pub async fn play(&mut self, step: &Step) -> anyhow::Result<()> {
+    pub(super) async fn play(&mut self, step: &Step) -> anyhow::Result<()> {
         match step {
             Step::Inject(fault) => self.inject(fault).await?,
             Step::Heal(fault) => self.heal(fault)?,

@@ -22,7 +22,7 @@ use super::{Ending, Script};
 
 /// The tail of writes that may be lost: `appendfsync everysec` may be 2 s behind, and sentinels
 /// poll each second.
-pub const TAIL: Duration = Duration::from_secs(3);
+pub(crate) const TAIL: Duration = Duration::from_secs(3);
 /// How long writes may fail before status and `/ready` must show it.
 const STATUS_DELAY: Duration = Duration::from_secs(8);
 
@@ -85,7 +85,7 @@ pub struct Verdict {
 
 /// A disk that lacks the writes from [`TAIL`] before `from`, or from the start, to `until`.
 #[derive(Clone, Copy, Debug)]
-pub struct Damage {
+pub(crate) struct Damage {
     pub host: Host,
     pub from: Option<Instant>,
     pub until: Instant,
@@ -93,7 +93,7 @@ pub struct Damage {
 
 /// One look at the status while writes failed.
 #[derive(Clone, Debug)]
-pub struct Sample {
+pub(crate) struct Sample {
     pub began: Instant,
     pub ended: Instant,
     pub is_clean: bool,
@@ -103,7 +103,7 @@ pub struct Sample {
 
 /// What the drill did and saw, besides the history.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub(crate) struct Facts {
     pub write_ack: WriteAck,
     /// The `appendfsync` in the servers' files.
     pub fsync: Option<Fsync>,
@@ -147,7 +147,7 @@ pub struct Facts {
 }
 
 impl Facts {
-    pub fn new(script: &Script) -> Self {
+    pub(super) fn new(script: &Script) -> Self {
         Self {
             write_ack: script.write_ack,
             fsync: script.fsync,
@@ -177,7 +177,7 @@ impl Facts {
         }
     }
 
-    pub fn note(&mut self, text: String) {
+    pub(super) fn note(&mut self, text: String) {
         let line = format!(
             "{:5.1} s  {}",
             self.seconds(Instant::now()),
@@ -186,7 +186,7 @@ impl Facts {
         self.timeline.push(line);
     }
 
-    pub fn note_findings(&mut self, findings: &[codis_core::api::Finding]) {
+    pub(crate) fn note_findings(&mut self, findings: &[codis_core::api::Finding]) {
         for it in findings {
             self.note(format!("finding {}: {} {}", it.id, it.summary, it.detail));
         }
@@ -199,7 +199,7 @@ impl Facts {
 
     /// Whether a crash or a power cut can cost `group` its last writes. By default only the master
     /// syncs each write, so that takes the loss of a disk too.
-    pub fn may_lose_tail(&self, group: u32) -> bool {
+    pub(crate) fn may_lose_tail(&self, group: u32) -> bool {
         let hosts = self.hosts.get(&group).map_or(&[][..], Vec::as_slice);
         let is_emptied = |it: &Damage| it.from.is_none() && hosts.contains(&it.host);
         match self.fsync {
@@ -306,7 +306,7 @@ impl Facts {
     }
 
     /// Checks that the history of each object is linearizable.
-    pub fn judge_objects(&mut self, records: &[Record], failovers: &[Failover]) {
+    pub(crate) fn judge_objects(&mut self, records: &[Record], failovers: &[Failover]) {
         for Record {
             lane, key, events, ..
         } in records
@@ -394,7 +394,7 @@ impl Facts {
 }
 
 /// Returns true if `gap` is short enough to be the last writes of a master.
-pub fn is_tail(gap: &Gap) -> bool {
+pub(crate) fn is_tail(gap: &Gap) -> bool {
     gap.last_sent.saturating_duration_since(gap.first) <= TAIL
 }
 
@@ -418,7 +418,7 @@ fn summary(history: &History) -> String {
 }
 
 /// `lists` lacks the keys that could not be read; that is already among the broken promises.
-pub fn judge(
+pub(crate) fn judge(
     script: &Script,
     mut facts: Facts,
     history: &History,

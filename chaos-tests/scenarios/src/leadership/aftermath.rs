@@ -28,7 +28,7 @@ const ARRIVE_MAX: Duration = Duration::from_secs(60);
 const STAND_BY_MAX: Duration = Duration::from_secs(5);
 
 /// The observations of a run, for the verdict.
-pub struct Aftermath {
+pub(crate) struct Aftermath {
     pub scenario: Scenario,
     pub cast: Cast,
     pub blow: Blow,
@@ -40,7 +40,7 @@ pub struct Aftermath {
 
 impl Aftermath {
     /// The verdict.
-    pub fn report(&self, cluster: &Cluster, events: &Events) -> Report {
+    pub(crate) fn report(&self, cluster: &Cluster, events: &Events) -> Report {
         let events = events.since(self.blow.at);
         let failover = self.failover();
         let story = failover.as_ref().map(|(old, new, monitor)| Story {

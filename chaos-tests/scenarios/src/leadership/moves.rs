@@ -14,16 +14,16 @@ use crate::workload::{self, SlotRange};
 
 /// They start as the last slots of group 1, and each run migrates them to the other of groups 1 and
 /// 2.
-pub const SLOTS: (u16, u16) = (242, 341);
+pub(crate) const SLOTS: (u16, u16) = (242, 341);
 /// The name of the lanes of clients that write to them.
-pub const MOVING: u32 = 0;
+pub(crate) const MOVING: u32 = 0;
 /// This many slots have arrived when the dashboard is lost.
 const ARRIVED: usize = 10;
 const BEGIN_MAX: Duration = Duration::from_secs(60);
 
 /// The direction of the migration.
 #[derive(Clone, Copy, Debug)]
-pub struct Course {
+pub(crate) struct Course {
     /// The source group.
     pub from: u32,
     /// The target group.
@@ -40,7 +40,7 @@ impl fmt::Display for Course {
 
 impl Course {
     /// Chooses the direction away from the current owner.
-    pub fn choose(stats: &Stats) -> anyhow::Result<Self> {
+    pub(crate) fn choose(stats: &Stats) -> anyhow::Result<Self> {
         let first = slots(stats).next().context("no slot is known")?;
         match first.group_id {
             1 => Ok(Self { from: 1, to: 2 }),
@@ -50,7 +50,7 @@ impl Course {
     }
 
     /// How many slots have not arrived.
-    pub fn left(&self, stats: &Stats) -> usize {
+    pub(crate) fn left(&self, stats: &Stats) -> usize {
         let arrived = slots(stats)
             .filter(|slot| slot.group_id == self.to && slot.action.state == ActionState::Nothing);
         let (first, last) = SLOTS;
@@ -59,7 +59,7 @@ impl Course {
 }
 
 /// Where clients write: to the slots that each group keeps, and to those that move.
-pub fn ranges(layout: &Layout) -> Vec<SlotRange> {
+pub(crate) fn ranges(layout: &Layout) -> Vec<SlotRange> {
     let (first, last) = SLOTS;
     let mut ranges = workload::ranges(layout);
     let owner = ranges.iter_mut().find(|range| range.slots.1 == last);
@@ -80,7 +80,7 @@ fn slots(stats: &Stats) -> impl Iterator<Item = &SlotMapping> {
 }
 
 /// Starts the migration and waits until some slots have arrived. Returns how many have not.
-pub async fn begin(control: &Control, course: Course) -> anyhow::Result<usize> {
+pub(crate) async fn begin(control: &Control, course: Course) -> anyhow::Result<usize> {
     let ordered = control.move_slots(SLOTS, course.to).await;
     ordered.with_context(|| format!("migrate slots {course}"))?;
     let (first, last) = SLOTS;

@@ -10,11 +10,11 @@ use codis_core::json;
 use codis_core::records::LeaderRecord;
 
 /// Every record, by its path.
-pub type Records = BTreeMap<String, Vec<u8>>;
+pub(crate) type Records = BTreeMap<String, Vec<u8>>;
 
 /// Reads all records of the cluster with this state directory. Records that are deleted meanwhile
 /// are omitted.
-pub fn read(state: &Path) -> anyhow::Result<Records> {
+pub(crate) fn read(state: &Path) -> anyhow::Result<Records> {
     let root = state.join("coordinator").join("data");
     let mut records = Records::new();
     read_dir(&root, &root, &mut records).with_context(|| format!("list {}", root.display()))?;
@@ -39,7 +39,7 @@ fn read_dir(root: &Path, dir: &Path, records: &mut Records) -> io::Result<()> {
 }
 
 /// Whether some group has keys of a slot that are still to be deleted.
-pub fn have_outdated_keys(state: &Path) -> bool {
+pub(crate) fn have_outdated_keys(state: &Path) -> bool {
     let is_listed = |records: Records| {
         let mut actions = records
             .iter()
@@ -63,7 +63,7 @@ fn changed(before: &Records, after: &Records) -> Vec<String> {
 
 /// Like [`changed`], without the audit log of the dashboard that leads. That one also records
 /// calls that change nothing, such as those that waited at a frozen predecessor.
-pub fn changed_by_others(before: &Records, after: &Records) -> Vec<String> {
+pub(crate) fn changed_by_others(before: &Records, after: &Records) -> Vec<String> {
     let leader = after.iter().find(|(path, _)| path.ends_with("ha/leader"));
     let leader = leader.and_then(|(_, text)| json::decode::<LeaderRecord>(text).ok());
     let is_sheet = |path: &str| path.contains("/ha/audit/");

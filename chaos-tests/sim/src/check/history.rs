@@ -11,7 +11,7 @@ use crate::moment::Moment;
 
 /// A write that a server has executed.
 #[derive(Clone, Copy, Debug)]
-pub struct Write {
+pub(crate) struct Write {
     pub key: Key,
     pub value: u64,
     /// When it was executed.
@@ -29,29 +29,29 @@ struct Versions {
 
 /// The writes of all clients.
 #[derive(Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     keys: BTreeMap<Key, Versions>,
     tainted: BTreeSet<Key>,
 }
 
 impl History {
     /// Excludes a key from all checks.
-    pub fn taint(&mut self, key: Key) {
+    pub(crate) fn taint(&mut self, key: Key) {
         self.tainted.insert(key);
     }
 
     /// Whether a key is checked.
-    pub fn counts(&self, key: Key) -> bool {
+    pub(crate) fn counts(&self, key: Key) -> bool {
         !self.tainted.contains(&key)
     }
 
     /// The number of keys that are not checked.
-    pub fn tainted(&self) -> usize {
+    pub(crate) fn tainted(&self) -> usize {
         self.tainted.len()
     }
 
     /// Records that a server has executed a write.
-    pub fn executed(&mut self, at: Moment, key: Key, value: u64) {
+    pub(crate) fn executed(&mut self, at: Moment, key: Key, value: u64) {
         let write = Write {
             key,
             value,
@@ -62,7 +62,7 @@ impl History {
     }
 
     /// Records that a write was acknowledged.
-    pub fn acked(&mut self, key: Key, value: u64) {
+    pub(crate) fn acked(&mut self, key: Key, value: u64) {
         let writes = &mut self.keys.entry(key).or_default().writes;
         if let Some(write) = writes.iter_mut().rfind(|write| write.value == value) {
             write.is_acked = true;
@@ -70,12 +70,12 @@ impl History {
     }
 
     /// Records that a client does not know the outcome of a write.
-    pub fn unknown(&mut self, key: Key, value: u64) {
+    pub(crate) fn unknown(&mut self, key: Key, value: u64) {
         self.keys.entry(key).or_default().optional.insert(value);
     }
 
     /// Checks a value that was read.
-    pub fn read(&self, key: Key, value: Option<u64>) -> Result<(), String> {
+    pub(crate) fn read(&self, key: Key, value: Option<u64>) -> Result<(), String> {
         let acked = self.last_acked(key).map(|write| write.value);
         let is_optional = |value| {
             self.keys
@@ -92,14 +92,14 @@ impl History {
     }
 
     /// The last acknowledged write of a key.
-    pub fn last_acked(&self, key: Key) -> Option<Write> {
+    pub(crate) fn last_acked(&self, key: Key) -> Option<Write> {
         let writes = &self.keys.get(&key)?.writes;
         writes.iter().rfind(|write| write.is_acked).copied()
     }
 
     /// Accepts the loss of all writes of a key after the version `kept`. Returns those that were
     /// acknowledged.
-    pub fn roll_back(&mut self, key: Key, kept: Option<u64>) -> Vec<Write> {
+    pub(crate) fn roll_back(&mut self, key: Key, kept: Option<u64>) -> Vec<Write> {
         let Some(versions) = self.keys.get_mut(&key) else {
             return Vec::new();
         };
@@ -112,7 +112,7 @@ impl History {
     }
 
     /// All keys that are checked.
-    pub fn keys(&self) -> Vec<Key> {
+    pub(crate) fn keys(&self) -> Vec<Key> {
         let keys = self.keys.keys().copied();
         keys.filter(|key| self.counts(*key)).collect()
     }

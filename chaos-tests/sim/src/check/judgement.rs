@@ -31,7 +31,7 @@ const JUDGEMENTS: [&str; 5] = [
 
 /// The checker of down detection.
 #[derive(Debug)]
-pub struct Judgement {
+pub(crate) struct Judgement {
     down_after: Duration,
     refused_after: Duration,
     unreachable_after: Duration,
@@ -74,7 +74,7 @@ struct Proof {
 
 impl Judgement {
     /// Creates a checker for the sentinels of a plan.
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         Self {
             down_after: plan.down_after,
             refused_after: match plan.has_sets() {
@@ -89,7 +89,7 @@ impl Judgement {
     }
 
     /// A process starts.
-    pub fn on_start(&mut self, who: usize, local: Time) {
+    pub(crate) fn on_start(&mut self, who: usize, local: Time) {
         self.sentinels[who] = Evidence {
             started: local,
             ..Evidence::default()
@@ -97,12 +97,12 @@ impl Judgement {
     }
 
     /// A process stops, or its clock does.
-    pub fn on_stall(&mut self, who: usize, local: Time) {
+    pub(crate) fn on_stall(&mut self, who: usize, local: Time) {
         self.sentinels[who].stalled.get_or_insert(local);
     }
 
     /// A stalled process resumes.
-    pub fn on_resume(&mut self, who: usize, local: Time) {
+    pub(crate) fn on_resume(&mut self, who: usize, local: Time) {
         let heard = &mut self.sentinels[who];
         if let Some(since) = heard.stalled.take() {
             heard.lost += local.since(since);
@@ -111,17 +111,17 @@ impl Judgement {
     }
 
     /// A sentinel sends a PING.
-    pub fn on_ping(&mut self, who: usize, command: CommandId, addr: &Addr) {
+    pub(crate) fn on_ping(&mut self, who: usize, command: CommandId, addr: &Addr) {
         self.sentinels[who].pings.insert(command, addr.clone());
     }
 
     /// A sentinel finds that a probe of a server's host is not acknowledged.
-    pub fn on_unacked(&mut self, who: usize, addr: &Addr) {
+    pub(crate) fn on_unacked(&mut self, who: usize, addr: &Addr) {
         self.sentinels[who].unreachable.insert(addr.clone());
     }
 
     /// A reply reaches the process.
-    pub fn on_reply(
+    pub(crate) fn on_reply(
         &mut self,
         who: usize,
         local: Time,
@@ -162,7 +162,7 @@ impl Judgement {
     }
 
     /// Checks an event of a sentinel. `is_ordered` is true during a failover forced by an operator.
-    pub fn on_event(
+    pub(crate) fn on_event(
         &mut self,
         who: usize,
         local: Time,
@@ -272,7 +272,7 @@ fn replica_of(payload: &str) -> Option<(Addr, String)> {
 }
 
 /// The address of the instance that an event is about.
-pub fn addr_of(payload: &str) -> Option<Addr> {
+pub(crate) fn addr_of(payload: &str) -> Option<Addr> {
     let mut words = payload.split(' ').skip(2);
     let host = words.next()?;
     let port = words.next()?.parse().ok()?;

@@ -10,7 +10,7 @@ use crate::view::View;
 
 /// Checks one group, given its sentinels' numbers and views, and its running servers. The error
 /// says what is missing.
-pub fn judge(
+pub(crate) fn judge(
     name: &str,
     views: &[(usize, Option<View>)],
     alive: &[&Node],

@@ -6,7 +6,7 @@ use super::Rule;
 use crate::store::Changed;
 
 /// Returns the rule that a change breaks, and how.
-pub fn judge(changed: &Changed) -> Result<(), (Rule, String)> {
+pub(crate) fn judge(changed: &Changed) -> Result<(), (Rule, String)> {
     match changed {
         Changed::Term { from, to } => {
             if to.term <= from.map(|record| record.term).unwrap_or_default() {

@@ -31,7 +31,7 @@ type Term = (usize, Epoch);
 
 /// The checker of the safety rules.
 #[derive(Debug)]
-pub struct Safety {
+pub(crate) struct Safety {
     /// The first rule that was broken.
     pub violation: Option<Violation>,
     /// Packets sent.
@@ -100,7 +100,7 @@ impl Opinion {
 
 impl Safety {
     /// Creates a checker for the groups of a plan.
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         // Forgotten voters shrink the majority, so only single votes and single leaders are
         // checked.
         let majority = if plan.forget_after.is_zero() {
@@ -138,49 +138,49 @@ impl Safety {
     }
 
     /// Registers a server.
-    pub fn learn_server(&mut self, addr: &Addr, group: usize) {
+    pub(crate) fn learn_server(&mut self, addr: &Addr, group: usize) {
         self.groups.insert(addr.clone(), group);
     }
 
     /// Registers a sentinel.
-    pub fn learn_sentinel(&mut self, id: &SentinelId, who: usize) {
+    pub(crate) fn learn_sentinel(&mut self, id: &SentinelId, who: usize) {
         self.ids.insert(id.clone(), who);
     }
 
     /// Keeps the first violation.
-    pub fn fail(&mut self, violation: Violation) {
+    pub(crate) fn fail(&mut self, violation: Violation) {
         self.violation.get_or_insert(violation);
     }
 
     /// Promotions that were seen.
-    pub fn failovers(&self) -> u64 {
+    pub(crate) fn failovers(&self) -> u64 {
         self.promotions.len() as u64
     }
 
     /// The highest epoch at which a sentinel sent SLAVEOF NO ONE to a server of a group.
-    pub fn opened(&self, group: usize) -> Option<Epoch> {
+    pub(crate) fn opened(&self, group: usize) -> Option<Epoch> {
         let terms = self.promotions.keys().filter(|term| term.0 == group);
         terms.map(|term| term.1).max()
     }
 
     /// The server to which SLAVEOF NO ONE was sent for a group at an epoch.
-    pub fn promoted(&self, group: usize, epoch: Epoch) -> Option<&Addr> {
+    pub(crate) fn promoted(&self, group: usize, epoch: Epoch) -> Option<&Addr> {
         self.promotions.get(&(group, epoch)).map(|(_, addr)| addr)
     }
 
     /// Promotions of one group that were seen.
-    pub fn promotions_of(&self, group: usize) -> u64 {
+    pub(crate) fn promotions_of(&self, group: usize) -> u64 {
         let of_group = self.promotions.keys().filter(|term| term.0 == group);
         of_group.count() as u64
     }
 
     /// Failovers that were tried.
-    pub fn elections(&self) -> u64 {
+    pub(crate) fn elections(&self) -> u64 {
         self.attempts.values().sum()
     }
 
     /// Failovers of one group that were tried.
-    pub fn elections_of(&self, group: usize) -> u64 {
+    pub(crate) fn elections_of(&self, group: usize) -> u64 {
         self.attempts.get(&group).copied().unwrap_or(0)
     }
 
@@ -193,7 +193,7 @@ impl Safety {
     }
 
     /// A sentinel starts from what its disk confirmed.
-    pub fn on_start(&mut self, _at: Moment, who: usize, snapshot: &Snapshot) {
+    pub(crate) fn on_start(&mut self, _at: Moment, who: usize, snapshot: &Snapshot) {
         let mut watched = Watched {
             current_epoch: snapshot.current_epoch,
             ..Watched::default()
@@ -210,23 +210,23 @@ impl Safety {
     }
 
     /// A process's clock is stopped, or it stalls between a decision and its message.
-    pub fn on_pause(&mut self, who: usize, span: Duration) {
+    pub(crate) fn on_pause(&mut self, who: usize, span: Duration) {
         self.watched[who].paused += span;
     }
 
     /// An operator forces a failover.
-    pub fn on_forced(&mut self, who: usize, group: usize) {
+    pub(crate) fn on_forced(&mut self, who: usize, group: usize) {
         self.watched[who].forced.insert(group);
     }
 
     /// Returns true if a forced failover is in progress at a sentinel.
-    pub fn is_forced(&self, who: usize) -> bool {
+    pub(crate) fn is_forced(&self, who: usize) -> bool {
         !self.watched[who].forced.is_empty()
     }
 
     /// An operator makes a sentinel monitor an address. A new address starts without an epoch; this
     /// is the only way in which a config epoch may decrease.
-    pub fn on_monitor(&mut self, who: usize, group: usize, addr: &Addr) {
+    pub(crate) fn on_monitor(&mut self, who: usize, group: usize, addr: &Addr) {
         let held = self.watched[who].config_epochs.get(&group).copied();
         if held.is_some_and(|epoch| self.addresses.get(&(group, epoch)) != Some(addr)) {
             self.watched[who].config_epochs.remove(&group);
@@ -236,7 +236,7 @@ impl Safety {
     }
 
     /// Checks a machine after it has handled an input and its effects were executed.
-    pub fn after_step(&mut self, at: Moment, who: usize, brain: &Brain) {
+    pub(crate) fn after_step(&mut self, at: Moment, who: usize, brain: &Brain) {
         let (held, now) = (self.watched[who].current_epoch, brain.current_epoch());
         if now < held {
             self.broken(
@@ -249,14 +249,20 @@ impl Safety {
     }
 
     /// A sentinel asks a peer about a master.
-    pub fn on_question(&mut self, who: usize, peer: Host, command: CommandId, master: &Addr) {
+    pub(crate) fn on_question(
+        &mut self,
+        who: usize,
+        peer: Host,
+        command: CommandId,
+        master: &Addr,
+    ) {
         self.watched[who]
             .questions
             .insert(command, (peer, master.clone()));
     }
 
     /// A reply reaches a machine.
-    pub fn on_reply(&mut self, who: usize, command: CommandId, reply: &Reply, at: Moment) {
+    pub(crate) fn on_reply(&mut self, who: usize, command: CommandId, reply: &Reply, at: Moment) {
         if let Reply::MasterDown(opinion) = reply {
             let watched = &mut self.watched[who];
             // Ignore a duplicated reply.
@@ -279,7 +285,7 @@ impl Safety {
     }
 
     /// Checks an effect before it is executed.
-    pub fn on_effect(&mut self, at: Moment, who: usize, effect: &Effect) {
+    pub(crate) fn on_effect(&mut self, at: Moment, who: usize, effect: &Effect) {
         match effect {
             Effect::Send {
                 command: Command::Publish(hello),
@@ -364,7 +370,13 @@ impl Safety {
     }
 
     /// A sentinel makes a server a replica of `follow`, or a master.
-    pub fn on_order(&mut self, at: Moment, who: usize, target: &Addr, follow: Option<&Addr>) {
+    pub(crate) fn on_order(
+        &mut self,
+        at: Moment,
+        who: usize,
+        target: &Addr,
+        follow: Option<&Addr>,
+    ) {
         let Some(group) = self.groups.get(target).copied() else {
             let text = format!("s{} reconfigures {target}, which is not a server", who + 1);
             return self.broken(at, Rule::Order, text);
@@ -408,7 +420,7 @@ impl Safety {
     }
 
     /// The address of the highest epoch that any sentinel has stored or published.
-    pub fn present_master(&self, group: usize) -> Option<&Addr> {
+    pub(crate) fn present_master(&self, group: usize) -> Option<&Addr> {
         let terms = (group, Epoch::ZERO)..(group + 1, Epoch::ZERO);
         self.addresses
             .range(terms)
@@ -417,7 +429,7 @@ impl Safety {
     }
 
     /// Checks an event that a sentinel emits.
-    pub fn on_event(&mut self, at: Moment, who: usize, event: &Event, confirmed: &Snapshot) {
+    pub(crate) fn on_event(&mut self, at: Moment, who: usize, event: &Event, confirmed: &Snapshot) {
         let mut words = event.payload.split(' ');
         if event.name == "+new-epoch" {
             let epoch = words

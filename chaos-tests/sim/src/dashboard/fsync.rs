@@ -15,7 +15,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// What the polls show of one server.
 #[derive(Debug)]
-pub struct FsyncPoll {
+pub(crate) struct FsyncPoll {
     pub server: Server,
     pub run_id: String,
     pub shown: Shown,

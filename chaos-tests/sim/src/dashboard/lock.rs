@@ -23,7 +23,7 @@ struct Lease {
 
 /// The purpose of a call to the store.
 #[derive(Clone, Copy, Debug)]
-pub enum Step {
+pub(crate) enum Step {
     /// Acquire the lock.
     Take {
         /// The session of the lease.
@@ -48,7 +48,7 @@ pub enum Step {
 
 /// The lock of one dashboard process.
 #[derive(Debug)]
-pub struct Lock {
+pub(crate) struct Lock {
     /// The part of a session number that belongs to this process.
     prefix: u64,
     sessions: u64,
@@ -63,7 +63,7 @@ pub struct Lock {
 
 impl Lock {
     /// A lock that is not held; its lease lasts for `span`.
-    pub const fn new(prefix: u64, span: Duration) -> Self {
+    pub(super) const fn new(prefix: u64, span: Duration) -> Self {
         Self {
             prefix,
             sessions: 0,
@@ -76,19 +76,19 @@ impl Lock {
     }
 
     /// Returns when the lock expires unless it is renewed.
-    pub fn until(&self) -> Option<Time> {
+    pub(crate) fn until(&self) -> Option<Time> {
         self.held.as_ref().map(|held| held.until)
     }
 
     /// When to call [`Lock::keep`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
         let held = self.held.as_ref()?;
         let renew = (!held.is_renewing).then_some(held.renew_at);
         renew.into_iter().chain([held.until]).min()
     }
 
     /// Tries to acquire the lock.
-    pub fn take(&mut self, now: Time, routes: &mut Routes) {
+    pub(super) fn take(&mut self, now: Time, routes: &mut Routes) {
         self.sessions += 1;
         let (session, span, sent) = (self.prefix | self.sessions, self.span, now);
         let step = Step::Take { session, sent };
@@ -96,14 +96,14 @@ impl Lock {
     }
 
     /// Writes the term.
-    pub fn fence(&mut self, to: TermRecord, routes: &mut Routes) {
+    pub(crate) fn fence(&mut self, to: TermRecord, routes: &mut Routes) {
         let expected = self.last.take();
         let call = StoreCall::WriteTerm { expected, to };
         self.ask(Step::WriteTerm, call, routes);
     }
 
     /// Releases the lock, if it is held.
-    pub fn release(&mut self, routes: &mut Routes) -> Option<Input> {
+    pub(crate) fn release(&mut self, routes: &mut Routes) -> Option<Input> {
         let Some(Lease { session, .. }) = self.held.take() else {
             return Some(Input::Released);
         };
@@ -112,7 +112,7 @@ impl Lock {
     }
 
     /// Renews the lease when that is due, or reports that it has expired.
-    pub fn keep(&mut self, now: Time, routes: &mut Routes) -> Option<Input> {
+    pub(crate) fn keep(&mut self, now: Time, routes: &mut Routes) -> Option<Input> {
         let held = self.held.as_mut()?;
         if held.until <= now {
             self.held = None;
@@ -129,7 +129,7 @@ impl Lock {
     }
 
     /// A call for the lock has ended.
-    pub fn handle(
+    pub(crate) fn handle(
         &mut self,
         (call, step): (u64, Step),
         answer: Option<StoreAnswer>,

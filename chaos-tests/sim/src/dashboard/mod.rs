@@ -9,7 +9,7 @@ mod fence;
 mod fsync;
 mod lock;
 mod orders;
-pub mod polls;
+pub(crate) mod polls;
 mod routes;
 mod sentinels;
 mod store;
@@ -33,16 +33,16 @@ use codis_topom::slots::mover::Limits;
 
 use self::lock::Lock;
 use self::routes::{Route, Routes, Work};
-pub use self::sentinels::roster;
+pub(crate) use self::sentinels::roster;
 use self::store::{COMMIT_WRITES_MAX, Loader, Step};
 use crate::plan::{PRODUCT, SLOTS};
 use crate::sabotage::Sabotage;
 use crate::wire::{Answer, Ask, Body, Server, TermRecord};
 
-pub use self::fsync::FsyncPoll;
+pub(crate) use self::fsync::FsyncPoll;
 
 /// The id that the records get.
-pub const PRODUCT_ID: ProductId = ProductId(1);
+pub(crate) const PRODUCT_ID: ProductId = ProductId(1);
 /// How long the client of the store waits.
 const STORE_MAX: Duration = Duration::from_secs(5);
 /// After so long without an answer a proxy that has a fence counts as stopped.
@@ -51,7 +51,7 @@ const SILENT_MAX: Duration = Duration::from_secs(3);
 const MIGRATE_MAX: Duration = Duration::from_secs(4);
 
 /// What reaches a process.
-pub enum Input {
+pub(crate) enum Input {
     /// Time has passed.
     Tick,
     /// A call has ended.
@@ -102,7 +102,7 @@ impl std::fmt::Debug for Input {
 
 /// The settings of the simulated dashboards.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// How long the lock lasts.
     pub lease: Duration,
     /// `ha_lease`.
@@ -121,7 +121,7 @@ pub struct Settings {
 
 /// One run of a dashboard, from its start to its exit.
 #[derive(Debug)]
-pub struct Process {
+pub(crate) struct Process {
     number: usize,
     life: u64,
     sabotage: Sabotage,
@@ -146,7 +146,7 @@ pub struct Process {
 
 impl Process {
     /// A dashboard that has just started.
-    pub fn new(now: Time, number: usize, life: u64, settings: Settings) -> Self {
+    pub(crate) fn new(now: Time, number: usize, life: u64, settings: Settings) -> Self {
         let machine = dashboard::Settings {
             product: PRODUCT.to_owned(),
             slots: SLOTS,
@@ -181,23 +181,23 @@ impl Process {
     }
 
     /// The machine.
-    pub const fn machine(&self) -> &Dashboard {
+    pub(crate) const fn machine(&self) -> &Dashboard {
         &self.machine
     }
 
     /// The term under which it believes to lead.
-    pub fn term(&self) -> Option<Term> {
+    pub(crate) fn term(&self) -> Option<Term> {
         self.machine.term()
     }
 
     /// Returns true while an operator waits for the removal of a sentinel.
-    pub fn is_removing(&self) -> bool {
+    pub(crate) fn is_removing(&self) -> bool {
         self.removal
             .is_some_and(|(_, term)| self.term() == Some(term))
     }
 
     /// Handles an input, and returns the calls to send.
-    pub fn handle(&mut self, now: Time, input: Input) -> Vec<Ask> {
+    pub(crate) fn handle(&mut self, now: Time, input: Input) -> Vec<Ask> {
         if let Some(until) = self.lock.until() {
             self.machine.handle(now, dashboard::Input::Renewed(until));
         }
@@ -260,7 +260,7 @@ impl Process {
     }
 
     /// When the machine or the lock is due next.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
         let both = [self.machine.poll_timeout(), self.lock.poll_timeout()];
         both.into_iter().flatten().min()
     }
@@ -425,7 +425,7 @@ fn failure(is_fenced: bool) -> dashboard::StoreFailure {
 }
 
 /// The record of one life of a proxy.
-pub fn record_of(proxy: usize, life: u64) -> Proxy {
+pub(crate) fn record_of(proxy: usize, life: u64) -> Proxy {
     Proxy {
         id: proxy as u32 + 1,
         token: format!("p{proxy}"),

@@ -23,7 +23,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const FRESH_MAX: Duration = Duration::from_secs(3);
 
 /// By address, the last result of a poll, and the time of the last answer or the first failure.
-pub type Cache = BTreeMap<String, (Answer, Time)>;
+pub(crate) type Cache = BTreeMap<String, (Answer, Time)>;
 
 impl Process {
     /// Stores the result of a poll.
@@ -62,7 +62,7 @@ impl Process {
 }
 
 /// Returns the answers that are not outdated.
-pub fn polls(cache: &Cache, now: Time) -> Polls {
+pub(crate) fn polls(cache: &Cache, now: Time) -> Polls {
     let mut polls = Polls {
         // The clocks of two dashboards differ by minutes.
         now: now.since_origin().as_secs() as i64,

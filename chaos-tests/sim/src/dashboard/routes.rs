@@ -12,7 +12,7 @@ use crate::wire::{Ask, Body};
 
 /// Where an answer goes.
 #[derive(Debug)]
-pub enum Route {
+pub(crate) enum Route {
     /// To the lock.
     Lock(Step),
     /// To the reading of records with which a term begins.
@@ -51,7 +51,7 @@ pub enum Route {
 
 /// What the store does for a call of the dashboard.
 #[derive(Debug)]
-pub enum Work {
+pub(crate) enum Work {
     /// A commit.
     Commit(Batch),
     /// A reading of all records.
@@ -60,7 +60,7 @@ pub enum Work {
 
 /// How an answer is put into the dashboard's words.
 #[derive(Clone, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Of a proxy.
     Proxy(usize),
     /// Of a proxy that is asked for its record.
@@ -83,7 +83,7 @@ pub enum Kind {
 
 /// All calls without an answer.
 #[derive(Debug, Default)]
-pub struct Routes {
+pub(crate) struct Routes {
     last: u64,
     open: BTreeMap<u64, Route>,
     out: Vec<Ask>,
@@ -91,7 +91,7 @@ pub struct Routes {
 
 impl Routes {
     /// Makes a call.
-    pub fn ask(&mut self, route: Route, limit: Duration, body: Body) -> u64 {
+    pub(crate) fn ask(&mut self, route: Route, limit: Duration, body: Body) -> u64 {
         self.last += 1;
         let call = self.last;
         self.open.insert(call, route);
@@ -100,17 +100,17 @@ impl Routes {
     }
 
     /// The route of a call that is answered for the first time.
-    pub fn answered(&mut self, call: u64) -> Option<Route> {
+    pub(crate) fn answered(&mut self, call: u64) -> Option<Route> {
         self.open.remove(&call)
     }
 
     /// Drops the route of a call, so that its answer is ignored.
-    pub fn forget(&mut self, call: u64) {
+    pub(crate) fn forget(&mut self, call: u64) {
         self.open.remove(&call);
     }
 
     /// Drops all routes of a call that the dashboard has cancelled.
-    pub fn cancel(&mut self, id: u64) {
+    pub(crate) fn cancel(&mut self, id: u64) {
         let is_it = |route: &Route| match route {
             Route::Store { id: of, .. }
             | Route::Sentinel { id: of, .. }
@@ -122,13 +122,13 @@ impl Routes {
     }
 
     /// Drops the routes of all calls that belong to the term.
-    pub fn end_term(&mut self) {
+    pub(crate) fn end_term(&mut self) {
         self.open
             .retain(|_, route| matches!(route, Route::Lock(_) | Route::Begin(_)));
     }
 
     /// What leaves now.
-    pub fn take(&mut self) -> Vec<Ask> {
+    pub(super) fn take(&mut self) -> Vec<Ask> {
         std::mem::take(&mut self.out)
     }
 }

@@ -40,7 +40,7 @@ pub(super) struct Known {
 
 /// A reconciliation in progress.
 #[derive(Debug)]
-pub struct Round {
+pub(crate) struct Round {
     sentinel: String,
     /// The records at its start.
     view: View,
@@ -222,7 +222,7 @@ fn is_monitored(order: &Order, seen: &BTreeMap<String, Fields>) -> bool {
 }
 
 /// Returns the roster of a group whose servers all have ids.
-pub fn roster(identity: &GroupIdentity) -> Roster {
+pub(crate) fn roster(identity: &GroupIdentity) -> Roster {
     let entry = |(addr, id): (&String, &ServerId)| Some((addr.parse().ok()?, Some(*id)));
     Roster {
         servers: identity.servers.iter().filter_map(entry).collect(),

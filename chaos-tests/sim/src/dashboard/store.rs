@@ -9,11 +9,11 @@ use crate::store::take;
 use crate::wire::{Section, StoreAnswer, StoreCall, TermRecord, Write};
 
 /// Writes of one commit: small, so that some edits need several.
-pub const COMMIT_WRITES_MAX: usize = 4;
+pub(crate) const COMMIT_WRITES_MAX: usize = 4;
 
 /// The next step of a store operation.
 #[derive(Debug)]
-pub enum Step<T> {
+pub(crate) enum Step<T> {
     /// Send this call.
     Ask(StoreCall),
     /// The operation has succeeded.
@@ -26,14 +26,14 @@ pub enum Step<T> {
 
 /// An atomic batch of writes.
 #[derive(Debug)]
-pub struct Batch {
+pub(crate) struct Batch {
     guard: TermRecord,
     rest: VecDeque<Vec<Write>>,
 }
 
 impl Batch {
     /// The writes for `changes`; none when there is nothing to store.
-    pub fn new(guard: TermRecord, changes: &[Change]) -> Option<Self> {
+    pub(super) fn new(guard: TermRecord, changes: &[Change]) -> Option<Self> {
         let stored = |change: &&Change| change.is_stored();
         let records: Vec<Change> = changes.iter().filter(stored).cloned().collect();
         if records.is_empty() {
@@ -51,7 +51,7 @@ impl Batch {
     }
 
     /// Returns the writes that apply a stored edit.
-    pub fn carry_out(guard: TermRecord, changes: Vec<Change>) -> Self {
+    pub(crate) fn carry_out(guard: TermRecord, changes: Vec<Change>) -> Self {
         let writes = changes.into_iter().map(Box::new).map(Write::Record);
         let writes: Vec<Write> = writes.chain([Write::ForgetEdit]).collect();
         let rest = writes.chunks(COMMIT_WRITES_MAX).map(<[Write]>::to_vec);
@@ -60,7 +60,7 @@ impl Batch {
     }
 
     /// The next commit, or the end.
-    pub fn next(&mut self) -> Step<()> {
+    pub(crate) fn next(&mut self) -> Step<()> {
         match self.rest.pop_front() {
             Some(writes) => Step::Ask(StoreCall::Commit {
                 guard: self.guard,
@@ -71,7 +71,7 @@ impl Batch {
     }
 
     /// Handles the result of a commit.
-    pub fn handle(&mut self, answer: Option<StoreAnswer>) -> Step<()> {
+    pub(crate) fn handle(&mut self, answer: Option<StoreAnswer>) -> Step<()> {
         match answer {
             Some(StoreAnswer::Done) => self.next(),
             Some(StoreAnswer::Changed) => Step::Fenced,
@@ -82,7 +82,7 @@ impl Batch {
 
 /// Reads all records, section by section.
 #[derive(Debug)]
-pub struct Loader {
+pub(crate) struct Loader {
     guard: TermRecord,
     finishing: Option<Batch>,
     section: usize,
@@ -91,7 +91,7 @@ pub struct Loader {
 
 impl Loader {
     /// Returns a loader and its first call.
-    pub fn new(guard: TermRecord) -> (Self, StoreCall) {
+    pub(super) fn new(guard: TermRecord) -> (Self, StoreCall) {
         let loader = Self {
             guard,
             finishing: None,
@@ -102,7 +102,7 @@ impl Loader {
     }
 
     /// Handles a response, and returns the next step.
-    pub fn handle(&mut self, answer: Option<StoreAnswer>) -> Step<Records> {
+    pub(crate) fn handle(&mut self, answer: Option<StoreAnswer>) -> Step<Records> {
         if let Some(batch) = &mut self.finishing {
             match batch.handle(answer) {
                 Step::Ask(call) => return Step::Ask(call),

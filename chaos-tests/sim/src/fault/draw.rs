@@ -11,7 +11,7 @@ use crate::rng::Rng;
 use crate::weights::Kind;
 
 /// Draws the faults of a plan from `from` to its `heal_at`.
-pub fn draw(rng: &mut Rng, plan: &Plan, from: Moment) -> Vec<(Moment, Fault)> {
+pub(crate) fn draw(rng: &mut Rng, plan: &Plan, from: Moment) -> Vec<(Moment, Fault)> {
     if plan.profile.weights().is_empty() {
         return Vec::new();
     }
@@ -43,7 +43,7 @@ pub(super) fn draw_kind(rng: &mut Rng, plan: &Plan) -> Kind {
 }
 
 /// The master of each group is lost once, at any time, and does not return before the end.
-pub fn one_master_each(rng: &mut Rng, plan: &Plan) -> Vec<(Moment, Fault)> {
+pub(crate) fn one_master_each(rng: &mut Rng, plan: &Plan) -> Vec<(Moment, Fault)> {
     let span = plan.heal_at.since(Moment::default());
     let lost = (0..plan.groups.len()).map(|group| {
         let at = Moment::default() + rng.millis(4_000..span.as_millis() as u64);

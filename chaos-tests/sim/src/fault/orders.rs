@@ -10,7 +10,7 @@ use crate::rng::Rng;
 
 /// Delays one of the next orders to the servers of a group.
 #[derive(Clone, Copy, Debug)]
-pub struct Trap {
+pub(crate) struct Trap {
     pub group: usize,
     /// How many orders pass first.
     pub skip: usize,
@@ -23,7 +23,7 @@ pub struct Trap {
 
 /// Where an order waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Delay {
+pub(crate) enum Delay {
     /// Its sender stops between the decision and the send.
     Pause,
     /// A relay holds it, and all that follows on its connection.
@@ -33,7 +33,7 @@ pub enum Delay {
 }
 
 /// Draws a trap for a group.
-pub fn draw_trap(rng: &mut Rng, group: usize) -> Fault {
+pub(crate) fn draw_trap(rng: &mut Rng, group: usize) -> Fault {
     let counts_fence = rng.chance(250);
     let span_max = [3_000, 12_000, 40_000][rng.index(3)];
     Fault::DelayOrder(Trap {
@@ -70,7 +70,7 @@ fn undone_switchover(rng: &mut Rng, plan: &Plan, group: usize, at: Moment) -> Sc
 }
 
 /// Draws events that cause orders and elections in one group, and traps for the first of them.
-pub fn draw_orders(rng: &mut Rng, plan: &Plan, mut at: Moment) -> Scene {
+pub(crate) fn draw_orders(rng: &mut Rng, plan: &Plan, mut at: Moment) -> Scene {
     let (group, mut scene) = (rng.index(plan.groups.len()), Scene::new());
     if plan.is_fenced() && rng.chance(250) {
         scene = undone_switchover(rng, plan, group, at);

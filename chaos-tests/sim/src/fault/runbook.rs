@@ -9,7 +9,7 @@ use crate::rng::Rng;
 
 /// One step of a change of the list of sentinels.
 #[derive(Clone, Copy, Debug)]
-pub enum ListStep {
+pub(crate) enum ListStep {
     /// The host of a sentinel is permanently lost.
     Lose(usize),
     /// `sentinel remove`, with `--force` if the sentinel is lost.
@@ -20,7 +20,7 @@ pub enum ListStep {
 
 /// Draws a change of the list. It adds the spare sentinel, removes another, or does both. At most
 /// one sentinel is lost, because the replacement of a majority is not safe.
-pub fn draw_list_change(rng: &mut Rng, plan: &Plan) -> Fault {
+pub(crate) fn draw_list_change(rng: &mut Rng, plan: &Plan) -> Fault {
     use ListStep::{Add, Lose, Remove};
     let (old, new) = (rng.index(plan.voters()), plan.voters());
     Fault::ChangeList(match rng.index(5) {

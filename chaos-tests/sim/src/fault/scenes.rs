@@ -19,7 +19,7 @@ pub(super) type Scene = Vec<(Moment, Fault)>;
 const RESTART: Duration = Duration::from_secs(1);
 
 /// Draws a scene of the plan's profile that begins at `at`.
-pub fn draw_scene(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
+pub(crate) fn draw_scene(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
     let kind = draw_kind(rng, plan);
     of_kind(rng, plan, kind, at)
 }

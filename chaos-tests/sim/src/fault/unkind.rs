@@ -9,7 +9,7 @@ use crate::plan::{Blow, Plan};
 use crate::rng::Rng;
 
 /// Draws a scene that begins at `at`, and the time that all servers then have to join their sets.
-pub fn draw_unkind(rng: &mut Rng, plan: &Plan, at: Moment) -> (Scene, Duration) {
+pub(crate) fn draw_unkind(rng: &mut Rng, plan: &Plan, at: Moment) -> (Scene, Duration) {
     let group = rng.index(plan.groups.len());
     let (master, pick) = (Target::Master { group }, plan.first_node(group) + 1);
     let (host, span) = (plan.node_host(pick), FOREVER);
@@ -42,7 +42,7 @@ pub fn draw_unkind(rng: &mut Rng, plan: &Plan, at: Moment) -> (Scene, Duration) 
 }
 
 /// Returns the crash of a master whose replica has writes for which no mark has reached a proxy.
-pub fn crash_before_marks(plan: &Plan, at: Moment) -> Scene {
+pub(crate) fn crash_before_marks(plan: &Plan, at: Moment) -> Scene {
     let (replica, gap) = (one(plan.node_host(1)), Duration::from_millis(250));
     let proxies = (0..plan.proxies).map(|it| 1 << plan.proxy_host(it)).sum();
     vec![

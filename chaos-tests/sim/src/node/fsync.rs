@@ -6,7 +6,7 @@ use crate::moment::Moment;
 
 /// Which of its writes a power cut can take.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Fsync {
+pub(crate) struct Fsync {
     /// Since when it syncs only once a second.
     relaxed_at: Option<Moment>,
     /// A sync in the background covers the writes after the first time, and ends at the second.
@@ -15,23 +15,23 @@ pub struct Fsync {
 }
 
 impl Fsync {
-    pub const fn is_relaxed(&self) -> bool {
+    pub(crate) const fn is_relaxed(&self) -> bool {
         self.relaxed_at.is_some()
     }
 
-    pub fn relax(&mut self, now: Moment) {
+    pub(crate) fn relax(&mut self, now: Moment) {
         self.relaxed_at = Some(self.exposed_after(now));
     }
 
     /// Syncs each further write. The earlier ones are on disk only at `synced_at`.
-    pub fn restore(&mut self, synced_at: Moment) {
+    pub(crate) fn restore(&mut self, synced_at: Moment) {
         if let Some(since) = self.relaxed_at.take() {
             self.pending = (since, synced_at);
         }
     }
 
     /// A start syncs the files, and supplies the value again.
-    pub fn start(&mut self) {
+    pub(crate) fn start(&mut self) {
         *self = Self {
             was_synced: !self.is_relaxed(),
             ..Self::default()
@@ -39,13 +39,13 @@ impl Fsync {
     }
 
     /// Returns the time up to which all writes are certainly on disk.
-    pub fn exposed_after(&self, now: Moment) -> Moment {
+    pub(crate) fn exposed_after(&self, now: Moment) -> Moment {
         let pending = (now < self.pending.1).then_some(self.pending.0);
         self.relaxed_at.or(pending).unwrap_or(now)
     }
 
     /// Returns what its `INFO` shows.
-    pub fn shown(&self, now: Moment) -> Shown {
+    pub(crate) fn shown(&self, now: Moment) -> Shown {
         Shown {
             is_supplied: true,
             syncs_at_once: true,

@@ -12,7 +12,7 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The state of a replica's link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Link {
+pub(crate) enum Link {
     /// There is no link.
     Down {
         /// When the link was lost; `None` if there never was one.
@@ -40,7 +40,7 @@ pub enum Link {
 
 /// What a replica can see of its master.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Upstream {
+pub(crate) struct Upstream {
     /// Packets pass both ways, and the process runs.
     pub talks: bool,
     /// Its kernel closed the connection: the process is gone, and packets pass.
@@ -57,7 +57,7 @@ pub struct Upstream {
 
 /// What a replica receives from its master in a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Transfer {
+pub(crate) enum Transfer {
     /// A snapshot, which replaces its data.
     Snapshot,
     /// The stream from its own offset on.

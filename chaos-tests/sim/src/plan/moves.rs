@@ -13,14 +13,14 @@ use crate::rng::Rng;
 use crate::wire::Server;
 
 /// The slots that are used; all others are offline and stay so.
-pub const SLOTS: u16 = 8;
+pub(crate) const SLOTS: u16 = 8;
 
 /// Faults and operators act until then.
 const HEAL_AT: Moment = Moment(40_000_000);
 
 /// An operator's command.
 #[derive(Clone, Copy, Debug)]
-pub enum Wish {
+pub(crate) enum Wish {
     /// Migrate a slot to a group.
     Move { slot: u16, group: u32 },
     /// Migrate a range of slots to a group.

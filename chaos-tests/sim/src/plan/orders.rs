@@ -11,27 +11,27 @@ use crate::rng::Rng;
 
 impl Plan {
     /// Whether orders may be delayed for any time: there are sets, and all programs have the fence.
-    pub fn is_fenced(&self) -> bool {
+    pub(crate) fn is_fenced(&self) -> bool {
         self.has_sets() && self.unfenced == 0
     }
 
     /// Whether `codis-server-start` supplies `appendfsync always`. Otherwise it is `everysec`.
-    pub fn syncs(&self) -> bool {
+    pub(crate) fn syncs(&self) -> bool {
         self.profile == Profile::Durable
     }
 
     /// Whether a sentinel permits the commands of the fence, or a server has them.
-    pub const fn supports_fence(&self, host: Host) -> bool {
+    pub(crate) const fn supports_fence(&self, host: Host) -> bool {
         self.unfenced >> host & 1 == 0
     }
 
     /// Whether a server without the fence lacks all of `CLIENT`, and not only the list.
-    pub const fn lacks_client(&self) -> bool {
+    pub(crate) const fn lacks_client(&self) -> bool {
         self.seed.is_multiple_of(2)
     }
 
     /// Whether the run has a series of failovers, switchovers and `group replicate` in one group.
-    pub const fn provokes_orders(&self) -> bool {
+    pub(crate) const fn provokes_orders(&self) -> bool {
         matches!(
             self.profile,
             Profile::Orders | Profile::Unfenced | Profile::Durable

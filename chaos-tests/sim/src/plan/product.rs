@@ -11,7 +11,7 @@ use crate::profile::Profile;
 use crate::rng::Rng;
 
 /// The number of physical hosts.
-pub const SITES: usize = 6;
+pub(crate) const SITES: usize = 6;
 
 /// By then the proxies are online, and the slots have keys.
 const FIRST_FAULT: Moment = Moment(3_000_000);

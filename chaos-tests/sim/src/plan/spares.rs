@@ -10,7 +10,7 @@ use crate::rng::Rng;
 
 impl Plan {
     /// `ha_replace_after`; zero without spares.
-    pub fn replace_after(&self) -> Duration {
+    pub(crate) fn replace_after(&self) -> Duration {
         self.down_after * u32::from(self.spares > 0)
     }
 

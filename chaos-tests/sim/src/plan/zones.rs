@@ -16,7 +16,7 @@ const TAKEOVER_WITHIN: Duration = Duration::from_secs(35);
 
 /// A zone with servers. Each has two physical hosts, and the witness has a fifth.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Zone {
+pub(crate) enum Zone {
     /// It is active at the start.
     #[default]
     East,
@@ -26,7 +26,7 @@ pub enum Zone {
 
 impl Zone {
     /// Its name in the records.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::East => "east",
             Self::West => "west",
@@ -36,7 +36,7 @@ impl Zone {
 
 /// What happens to the zones in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Story {
+pub(crate) enum Story {
     /// The operator switches there and back.
     Switch,
     /// The active zone is lost, and returns.
@@ -49,7 +49,7 @@ pub enum Story {
 
 /// An operator's command for the zones. It is repeated until it succeeds, expires or is replaced.
 #[derive(Clone, Copy, Debug)]
-pub enum ZoneOrder {
+pub(crate) enum ZoneOrder {
     /// The first one: the operator checks that the standby is set up.
     Inspect,
     /// `zone switch`.
@@ -60,14 +60,14 @@ pub enum ZoneOrder {
 
 impl Plan {
     /// The story of the run, if it has zones.
-    pub fn story(&self) -> Option<Story> {
+    pub(crate) fn story(&self) -> Option<Story> {
         use Story::{Link, Loss, Stale, Switch};
         let story = [Switch, Loss, Switch, Loss, Link, Stale][self.seed as usize % 6];
         (self.profile == Profile::Sites).then_some(story)
     }
 
     /// The zone of a process; `None` for the witness and the store.
-    pub fn zone_of(&self, host: Host) -> Option<Zone> {
+    pub(crate) fn zone_of(&self, host: Host) -> Option<Zone> {
         let site = self.sites.get(host)?;
         [Zone::East, Zone::West].get(site / 2).copied()
     }

@@ -74,20 +74,20 @@ impl Proxy {
     }
 
     /// Returns the reply to a request as it was sent, if that waits for a set.
-    pub fn kept_reply(&self, op: Op) -> Option<Found> {
+    pub(crate) fn kept_reply(&self, op: Op) -> Option<Found> {
         let kept = self.kept.get(&op.id).filter(|it| it.op.sent == op.sent)?;
         kept.answered.map(|(_, found)| found)
     }
 
     /// A member has the mark behind a request, or refuses the subscription.
-    pub fn marked(&mut self, op: Op, member: Member, has_it: bool) {
+    pub(crate) fn marked(&mut self, op: Op, member: Member, has_it: bool) {
         if let Some(kept) = self.kept.get_mut(&op.id).filter(|it| it.op.sent == op.sent) {
             kept.members.entry(member.run_id).or_default().0 = Some(has_it);
         }
     }
 
     /// The master does not answer the repeated mark behind a request.
-    pub fn note_stall(&mut self, now: Time, op: Op) {
+    pub(crate) fn note_stall(&mut self, now: Time, op: Op) {
         if let Some(kept) = self.kept.get_mut(&op.id) {
             kept.stalled_at = now;
         }

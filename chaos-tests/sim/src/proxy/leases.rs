@@ -29,7 +29,7 @@ const DASHBOARD_MAX: Duration = Duration::from_secs(2);
 
 /// What a proxy has on its disk.
 #[derive(Clone, Debug)]
-pub struct Cache {
+pub(crate) struct Cache {
     slots: Vec<Slot>,
     layout: Option<Layout>,
     sentinels: Vec<String>,
@@ -112,7 +112,7 @@ impl Keeper {
 
 impl Proxy {
     /// Serves without a dashboard: slots go to the first servers of so many groups.
-    pub fn serve_fixed(&mut self, groups: u32, sentinels: Vec<String>) {
+    pub(crate) fn serve_fixed(&mut self, groups: u32, sentinels: Vec<String>) {
         let slot = |id: u16| {
             let group = 1 + u32::from(id) % groups;
             Slot {
@@ -128,7 +128,7 @@ impl Proxy {
     }
 
     /// Starts with a cache.
-    pub fn load(&mut self, now: Time, cache: Cache) {
+    pub(crate) fn load(&mut self, now: Time, cache: Cache) {
         cache.slots.iter().for_each(|slot| self.follow(slot));
         let term = cache.layout.as_ref().map(|layout| layout.revision.term);
         self.term = term.unwrap_or_default();
@@ -136,7 +136,7 @@ impl Proxy {
     }
 
     /// What it writes to its cache, once it has routes.
-    pub fn cache(&self) -> Option<Cache> {
+    pub(crate) fn cache(&self) -> Option<Cache> {
         let has_routes = self.table.iter().any(|slot| !slot.backend_addr.is_empty());
         has_routes.then(|| Cache {
             slots: self.table.clone(),
@@ -152,7 +152,7 @@ impl Proxy {
     }
 
     /// Returns what it shows to a recovery, without its record.
-    pub fn evidence(&self) -> ProxyEvidence {
+    pub(crate) fn evidence(&self) -> ProxyEvidence {
         let (table, mut evidence) = (&self.keeper.table, ProxyEvidence::default());
         evidence.stamp.version = table.announced().version();
         ProxyEvidence {
@@ -214,7 +214,7 @@ impl Proxy {
     }
 
     /// Asks its sentinels for their lists, and the dashboard for the slots if they are outdated.
-    pub fn list(&mut self, now: Time) {
+    pub(crate) fn list(&mut self, now: Time) {
         if !self.keeper.sentinels.is_empty() {
             self.out.push(Do::List);
         }
@@ -225,7 +225,7 @@ impl Proxy {
     }
 
     /// Handles a sentinel's record of a group.
-    pub fn hear(&mut self, who: usize, record: &Topology) {
+    pub(crate) fn hear(&mut self, who: usize, record: &Topology) {
         let said = Mastership::of_record(PRODUCT, record);
         if let Some(said) = said.filter(|_| self.keeper.position(who).is_some()) {
             self.keeper
@@ -236,14 +236,14 @@ impl Proxy {
     }
 
     /// Handles a sentinel's list of groups.
-    pub fn listed(&mut self, who: usize, groups: Vec<Listed>) {
+    pub(crate) fn listed(&mut self, who: usize, groups: Vec<Listed>) {
         if let Some(at) = self.keeper.position(who) {
             self.keeper.lists.set(&self.keeper.sentinels[at], groups);
         }
     }
 
     /// Handles a sentinel's responses to the claims that were sent at `sent`.
-    pub fn granted(
+    pub(crate) fn granted(
         &mut self,
         who: usize,
         sent: Time,
@@ -389,12 +389,12 @@ impl Proxy {
     }
 
     /// Returns true if it has no lease for some slot.
-    pub fn lacks_lease(&self, now: Time) -> bool {
+    pub(crate) fn lacks_lease(&self, now: Time) -> bool {
         self.permits(now).any(|permit| !permit.lease.lasts())
     }
 
     /// The epoch at which it writes to the master of a group now, if it has a lease.
-    pub fn leased_epoch(&self, now: Time, group: u32) -> Option<Epoch> {
+    pub(crate) fn leased_epoch(&self, now: Time, group: u32) -> Option<Epoch> {
         let permit = self.keeper.leases.write_permit(group);
         let lasts = matches!(permit, WritePermit::Until(until) if now < until);
         lasts.then(|| self.keeper.leases.epoch(group))

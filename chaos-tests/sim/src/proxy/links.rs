@@ -19,7 +19,7 @@ const SWITCH_MAX: Duration = Duration::from_millis(250);
 
 /// What arrives on a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Push {
+pub(crate) enum Push {
     /// The subscription is confirmed by this process.
     Subscribed { process: Option<u64> },
     /// The server was promoted in place of this master.
@@ -79,7 +79,7 @@ impl Links {
 
 impl Proxy {
     /// Handles what a server has sent on its link.
-    pub fn pushed(&mut self, server: Server, push: Push) {
+    pub(crate) fn pushed(&mut self, server: Server, push: Push) {
         let Some(link) = self.links.all.get_mut(&server) else {
             return;
         };

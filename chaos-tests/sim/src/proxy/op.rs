@@ -8,7 +8,7 @@ use crate::wire::Server;
 
 /// A request of a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Op {
+pub(crate) struct Op {
     /// Unique among all requests.
     pub id: u64,
     /// How often the proxy has sent a part of it.
@@ -22,7 +22,7 @@ pub struct Op {
 
 /// The command of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Reads or writes a key that only this client uses.
     Own,
     /// Reads a shared key, and caches it.
@@ -49,7 +49,7 @@ pub enum Kind {
 
 impl Op {
     /// What it does at a server.
-    pub const fn effect(self) -> Effect {
+    pub(crate) const fn effect(self) -> Effect {
         match (self.kind, self.write) {
             (Kind::Pop, _) => Effect::Pop,
             (Kind::Claim, _) => Effect::Claim,
@@ -60,14 +60,14 @@ impl Op {
     }
 
     /// Returns true if its client waits for an element.
-    pub const fn blocks(self) -> bool {
+    pub(crate) const fn blocks(self) -> bool {
         matches!(self.kind, Kind::Pop | Kind::Claim)
     }
 }
 
 /// What a proxy sends to a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Leg {
+pub(crate) enum Leg {
     /// Move the key from here to that group.
     Tag { to: Server },
     /// Ask whether the queue has a job or the server has the script, and for the run id.
@@ -80,7 +80,7 @@ pub enum Leg {
 
 /// The reply of a server that has executed a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Found {
+pub(crate) struct Found {
     /// The value of the key afterwards, a job, or an element.
     pub value: Option<u64>,
     /// The cursor with which a scan continues.
@@ -90,7 +90,7 @@ pub struct Found {
 
 impl Found {
     /// Its class for the product's rules.
-    pub const fn answer(self) -> Answer {
+    pub(crate) const fn answer(self) -> Answer {
         match self.value {
             Some(_) => Answer::Value,
             None => Answer::Null,
@@ -100,7 +100,7 @@ impl Found {
 
 /// What a client gets for its request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reply {
+pub(crate) enum Reply {
     /// The value now.
     Done(Option<u64>),
     /// A value that was read without a lease, or popped without a confirmation.

@@ -54,7 +54,7 @@ impl Request {
 
 impl Proxy {
     /// A client asks.
-    pub fn request(&mut self, now: Time, op: Op) {
+    pub(crate) fn request(&mut self, now: Time, op: Op) {
         if op.kind == Kind::Pipeline {
             let (id, kind, write) = (op.id + 1, Kind::Set, Some(op.id + 1));
             let set = Op {
@@ -86,7 +86,7 @@ impl Proxy {
     }
 
     /// A server answers, or refuses. Returns true if the request is acknowledged at once.
-    pub fn answered(&mut self, now: Time, op: Op, result: Result<Found, ()>) -> bool {
+    pub(crate) fn answered(&mut self, now: Time, op: Op, result: Result<Found, ()>) -> bool {
         let request = self.requests.get(&op.id).filter(|it| it.op.sent == op.sent);
         let Some(request) = request.copied().filter(|_| !self.is_undecided(op.id)) else {
             return false;

@@ -59,7 +59,7 @@ impl Proxy {
     }
 
     /// Handles the sample of a process, and the marks that it has delivered before.
-    pub fn sampled(
+    pub(crate) fn sampled(
         &mut self,
         now: Time,
         op: Op,

@@ -34,7 +34,7 @@ use master::Master;
 
 /// One stock sentinel.
 #[derive(Debug)]
-pub struct Stock {
+pub(crate) struct Stock {
     core: Core,
     masters: BTreeMap<String, Master>,
     stored: Snapshot,
@@ -47,7 +47,7 @@ pub struct Stock {
 
 impl Stock {
     /// A process at `addr` that starts with what its file holds.
-    pub fn new(now: Time, addr: Addr, seed: u64, snapshot: Snapshot) -> Self {
+    pub(crate) fn new(now: Time, addr: Addr, seed: u64, snapshot: Snapshot) -> Self {
         let mut stock = Self {
             core: Core::new(snapshot.myid.clone(), addr, seed, snapshot.current_epoch),
             masters: BTreeMap::new(),
@@ -79,12 +79,12 @@ impl Stock {
     }
 
     /// The wall clock is set: forward, or back when negative, in microseconds.
-    pub const fn jump(&mut self, micros: i64) {
+    pub(crate) const fn jump(&mut self, micros: i64) {
         self.jumped += micros;
     }
 
     /// Replies and questions are handled as they arrive, outside the tick.
-    pub fn handle_input(&mut self, now: Time, input: Input) {
+    pub(crate) fn handle_input(&mut self, now: Time, input: Input) {
         self.core.now = self.wall(now);
         match input {
             Input::Connected { link, channel, .. } => self.core.connected(link, channel),
@@ -108,7 +108,7 @@ impl Stock {
     }
 
     /// One tick, when it is time.
-    pub fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
         if now < self.next_tick {
             return;
         }
@@ -130,18 +130,18 @@ impl Stock {
     }
 
     /// When the next tick is.
-    pub const fn poll_timeout(&self) -> Time {
+    pub(crate) const fn poll_timeout(&self) -> Time {
         self.next_tick
     }
 
     /// Returns the next effect. An [`Effect::Persist`] is executed synchronously, like a write on
     /// the event loop, so later effects wait for it.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         self.core.out.pop_front()
     }
 
     /// The highest epoch seen.
-    pub const fn current_epoch(&self) -> Epoch {
+    pub(crate) const fn current_epoch(&self) -> Epoch {
         self.core.current_epoch
     }
 
@@ -165,13 +165,13 @@ impl Stock {
     }
 
     /// Returns the epoch and the address that it reports for a master.
-    pub fn current(&self, name: &str) -> Option<(Epoch, Addr)> {
+    pub(crate) fn current(&self, name: &str) -> Option<(Epoch, Addr)> {
         let master = self.masters.get(name)?;
         Some((master.config_epoch, master.current().clone()))
     }
 
     /// How it sees a master.
-    pub fn view(&self, name: &str) -> Option<View> {
+    pub(crate) fn view(&self, name: &str) -> Option<View> {
         let master = self.masters.get(name)?;
         let replicas = master.replicas.values();
         let peers = master.peers.values();
@@ -188,7 +188,7 @@ impl Stock {
 
     /// Returns true if it is in TILT.
     #[cfg(test)]
-    pub const fn is_tilt(&self) -> bool {
+    pub(crate) const fn is_tilt(&self) -> bool {
         self.core.tilt.is_some()
     }
 }

@@ -83,7 +83,7 @@ use crate::wire::Server;
 const HAPPENINGS_MAX: u64 = 4_000_000;
 
 /// The world.
-pub struct World {
+pub(crate) struct World {
     plan: Plan,
     sabotage: Sabotage,
     now: Moment,
@@ -237,7 +237,7 @@ use log;
 
 impl World {
     /// Runs a plan to its verdict.
-    pub fn run(plan: Plan, sabotage: Sabotage, sink: Sink) -> Outcome {
+    pub(crate) fn run(plan: Plan, sabotage: Sabotage, sink: Sink) -> Outcome {
         let mut world = Self::new(plan, sabotage, sink);
         while world.safety.violation.is_none() && !world.phase.is_over() {
             let Some((at, happening)) = world.queue.pop() else {

@@ -10,7 +10,7 @@ use codis_sim::sabotage::Sabotage;
 use codis_sim::trace::Sink;
 
 /// Asserts that none of the first seeds breaks a rule, and returns their combined statistics.
-pub fn hold(profile: Profile, seeds: u64) -> Stats {
+pub(crate) fn hold(profile: Profile, seeds: u64) -> Stats {
     let mut failures = Vec::new();
     let mut sum = Stats::default();
     runner::run_many(
@@ -31,7 +31,7 @@ pub fn hold(profile: Profile, seeds: u64) -> Stats {
 }
 
 /// Asserts that the run of one seed breaks no rule, and that a line of its trace contains `text`.
-pub fn reaches(seed: u64, profile: Profile, text: &str) {
+pub(crate) fn reaches(seed: u64, profile: Profile, text: &str) {
     let (outcome, is_found) = runner::search(seed, profile, Sabotage::None, text);
     assert_eq!(outcome.violation, None, "seed {seed} of {profile}");
     assert!(
@@ -41,12 +41,18 @@ pub fn reaches(seed: u64, profile: Profile, text: &str) {
 }
 
 /// Asserts that a run of the first seeds breaks one of the rules, because of what is broken.
-pub fn caught(sabotage: Sabotage, profile: Profile, rules: &[Rule], seeds: u64) {
+pub(crate) fn caught(sabotage: Sabotage, profile: Profile, rules: &[Rule], seeds: u64) {
     caught_from(0, sabotage, profile, rules, seeds);
 }
 
 /// Like [`caught`], but starts with a seed that is known to break one.
-pub fn caught_from(known: u64, sabotage: Sabotage, profile: Profile, rules: &[Rule], seeds: u64) {
+pub(crate) fn caught_from(
+    known: u64,
+    sabotage: Sabotage,
+    profile: Profile,
+    rules: &[Rule],
+    seeds: u64,
+) {
     let found = (known..seeds).chain(0..known).find(|seed| {
         let violation = runner::run_with(*seed, profile, sabotage, Sink::Counted).violation;
         violation.is_some_and(|violation| rules.contains(&violation.rule))
@@ -59,12 +65,12 @@ pub fn caught_from(known: u64, sabotage: Sabotage, profile: Profile, rules: &[Ru
 }
 
 /// The run of one seed with its digest.
-pub fn hashed(seed: u64, profile: Profile) -> Outcome {
+pub(crate) fn hashed(seed: u64, profile: Profile) -> Outcome {
     runner::run_with(seed, profile, Sabotage::None, Sink::Hashed)
 }
 
 /// Asserts that a seed produces the same run twice, and that writing the trace changes nothing.
-pub fn repeats(seed: u64, profile: Profile) -> Outcome {
+pub(crate) fn repeats(seed: u64, profile: Profile) -> Outcome {
     let first = hashed(seed, profile);
     let sink = Sink::Written(Box::new(io::sink()));
     let written = runner::run_with(seed, profile, Sabotage::None, sink);

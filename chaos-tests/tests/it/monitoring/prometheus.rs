@@ -45,7 +45,7 @@ const WORDS: [&str; 21] = [
 /// Labels by the name of their metric.
 type Series = BTreeMap<String, BTreeSet<String>>;
 
-pub struct Prometheus {
+pub(crate) struct Prometheus {
     addr: String,
     http: Client,
     _process: Process,
@@ -53,7 +53,7 @@ pub struct Prometheus {
 
 impl Prometheus {
     /// Watches the cluster with the shipped settings, but every second.
-    pub async fn start(layout: &Layout, folder: &Path) -> Self {
+    pub(crate) async fn start(layout: &Layout, folder: &Path) -> Self {
         let settings = shipped("prometheus/prometheus.yml")
             .replace("10.0.10.", &format!("{}.", layout.net))
             .replace("15s", "1s")
@@ -153,7 +153,7 @@ impl Prometheus {
     }
 
     /// After a failover of `monitor` the alert fires, and each metric has been seen.
-    pub async fn reports_failover(&self, monitor: &str) {
+    pub(crate) async fn reports_failover(&self, monitor: &str) {
         let summary = format!("The sentinels have replaced the master of {monitor}.");
         wait::until("the alert fires", async || {
             let rules = self.rules().await;

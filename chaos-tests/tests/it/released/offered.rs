@@ -93,7 +93,7 @@ fn every_setting_is_there() {
 }
 
 /// Asks a running cluster for every route, metric and command of the release.
-pub async fn by_a_cluster(layout: &Layout, folder: &Path) {
+pub(crate) async fn by_a_cluster(layout: &Layout, folder: &Path) {
     let supervisor = format!("127.0.0.1:{}", free_port());
     let mut command = Command::new(neighbour("codis-ha"));
     command.arg(format!("--dashboard={}", layout.dashboard_list()));

@@ -23,12 +23,12 @@ fn is_unwell(reply: &Value) -> bool {
 }
 
 /// Returns true if a read has failed because no group accepts its temporary keys.
-pub fn is_refused_transfer(command: &Command, reply: &Value) -> bool {
+pub(super) fn is_refused_transfer(command: &Command, reply: &Value) -> bool {
     is_unwell(reply) && TRANSFERS.split(' ').any(|name| name == command.name())
 }
 
 /// Returns true for a documented refusal that names the remedy.
-pub fn is_refusal(reply: &Value) -> bool {
+pub(super) fn is_refusal(reply: &Value) -> bool {
     let text = reply.as_error().unwrap_or_default();
     let is_documented = |part: &&str| text.contains(part) && TROUBLESHOOTING.contains(part);
     REFUSALS.iter().any(is_documented) && text.contains("codis-admin db ")
@@ -36,7 +36,7 @@ pub fn is_refusal(reply: &Value) -> bool {
 
 /// If the proxy has aborted a transaction for lack of code, returns a request whose reply shows
 /// that this code is missing, and that reply. Redis would run the other commands.
-pub fn missing_code(queued: &[Command], reply: &Value) -> Option<(Vec<String>, Value)> {
+pub(super) fn missing_code(queued: &[Command], reply: &Value) -> Option<(Vec<String>, Value)> {
     let cause = reply.as_error()?;
     let cause = cause.strip_prefix("EXECABORT Transaction discarded because of: ")?;
     let called = |name: &str| Some(&queued.iter().find(|it| it.name() == name)?.words[1]);
@@ -49,7 +49,12 @@ pub fn missing_code(queued: &[Command], reply: &Value) -> Option<(Vec<String>, V
 }
 
 /// Compares the replies to `command`. For `EXEC`, `queued` has the commands of the transaction.
-pub fn is_same(command: &Command, queued: &[Command], got: &Value, expected: &Value) -> bool {
+pub(super) fn is_same(
+    command: &Command,
+    queued: &[Command],
+    got: &Value,
+    expected: &Value,
+) -> bool {
     if got == expected {
         return true;
     }
@@ -85,7 +90,7 @@ pub fn is_same(command: &Command, queued: &[Command], got: &Value, expected: &Va
 
 /// Orders the confirmations of an `UNSUBSCRIBE` without arguments, which come in the order of a
 /// hash table. Their counts stay in place.
-pub fn order_confirmations(frames: &mut [Value]) {
+pub(super) fn order_confirmations(frames: &mut [Value]) {
     let name = |frame: &Value| frame.as_array()?.get(1).cloned();
     let mut names: Vec<_> = frames.iter().filter_map(name).collect();
     names.sort_by_key(debug);
@@ -98,7 +103,7 @@ pub fn order_confirmations(frames: &mut [Value]) {
 
 /// Orders the copies of one message for several patterns. In a sharded database, also messages that
 /// were published in one step, since they may come from different groups.
-pub fn order_messages(messages: &mut [Value], kind: Kind) {
+pub(super) fn order_messages(messages: &mut [Value], kind: Kind) {
     let payload = |message: &Value| message.as_array()?.last().cloned();
     for unordered in messages.chunk_by_mut(|a, b| kind == Kind::Sharded || payload(a) == payload(b))
     {

@@ -18,7 +18,7 @@ const WITHOUT_KEYS: [&str; 5] = ["DBSIZE", "KEYS", "RANDOMKEY", "FLUSHDB", "EVAL
 /// The error describes the first difference.
 type Compared<T = ()> = Result<T, String>;
 
-pub struct Player<'a> {
+pub(super) struct Player<'a> {
     sides: &'a Sides,
     kind: Kind,
     connections: Vec<Connection>,
@@ -47,7 +47,7 @@ struct Connection {
 }
 
 impl<'a> Player<'a> {
-    pub fn new(sides: &'a Sides, kind: Kind) -> Self {
+    pub(super) fn new(sides: &'a Sides, kind: Kind) -> Self {
         let connect = |index: usize| {
             let mut reference = sides.reference.client();
             Connection {
@@ -71,7 +71,7 @@ impl<'a> Player<'a> {
         }
     }
 
-    pub fn play(&mut self, step: &Step) -> Compared {
+    pub(super) fn play(&mut self, step: &Step) -> Compared {
         match step {
             Step::Pipeline(index, commands) => self.pipeline(*index, commands),
             Step::Wait(index, read) => self.wait(*index, read),

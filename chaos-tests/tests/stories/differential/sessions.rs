@@ -10,15 +10,15 @@ use super::templates::{self, CONTENTS, WAITS};
 use super::{GROUPS, Kind};
 
 /// Connections that run commands; the subscribers follow them. Even ones use the first proxy.
-pub const WORKERS: usize = 6;
-pub const CONNECTIONS: usize = WORKERS + 3;
+pub(super) const WORKERS: usize = 6;
+pub(super) const CONNECTIONS: usize = WORKERS + 3;
 const SCENES: usize = 60;
 /// Hash tags of slots on all three groups. The first two are on the same group.
 const TAGS: [char; 4] = ['a', 'b', 'd', 'g'];
 
 /// One request.
 #[derive(Clone, Debug)]
-pub struct Command {
+pub(super) struct Command {
     pub words: Vec<String>,
     /// Whether a sharded database may refuse it for keys on several groups.
     pub needs_one_group: bool,
@@ -26,7 +26,7 @@ pub struct Command {
 
 /// One step. Its first member is the connection.
 #[derive(Clone, Debug)]
-pub enum Step {
+pub(super) enum Step {
     /// Requests in one write, each of which gets one reply.
     Pipeline(usize, Vec<Command>),
     /// A read that is answered at once, or blocks until a later step serves it.
@@ -42,19 +42,19 @@ pub enum Step {
 }
 
 impl Command {
-    pub fn new(line: &str) -> Self {
+    pub(super) fn new(line: &str) -> Self {
         Self {
             words: line.split(' ').map(|it| it.replace('~', " ")).collect(),
             needs_one_group: false,
         }
     }
 
-    pub fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.words[0]
     }
 
     /// Returns the groups that have its keys in a sharded database, as one bit for each group.
-    pub fn groups(&self) -> u8 {
+    pub(super) fn groups(&self) -> u8 {
         let keys = self.words.iter().filter(|word| word.starts_with('{'));
         let group = |key: &String| SlotId::of_key(key.as_bytes()).index() % GROUPS;
         keys.fold(0, |groups, key| groups | 1 << group(key))
@@ -68,7 +68,7 @@ impl fmt::Display for Command {
 }
 
 /// Returns a session that starts by emptying the product and ends without subscriptions.
-pub fn draw(seed: u64, kind: Kind, state: Option<Condition>) -> Vec<Step> {
+pub(super) fn draw(seed: u64, kind: Kind, state: Option<Condition>) -> Vec<Step> {
     let mut draw = Draw {
         rng: SplitMix64::new(seed),
         kind,

@@ -9,7 +9,7 @@
 //! | `$c`, `$t`, `$p` | a channel, a shard channel, a pattern |
 
 /// Commands that work with any keys, unless they are in a transaction.
-pub const ANYWHERE: &[&[&str]] = &[ONE_KEY, ONE_KEY, ACROSS, KEYSPACE, SCRIPTS, PUBLISH];
+pub(super) const ANYWHERE: &[&[&str]] = &[ONE_KEY, ONE_KEY, ACROSS, KEYSPACE, SCRIPTS, PUBLISH];
 
 const ONE_KEY: &[&str] = &[
     "SET $s $v",
@@ -72,7 +72,7 @@ const SCRIPTS: &[&str] = &[
 const PUBLISH: &[&str] = &["PUBLISH $c $u", "PUBLISH $c $u", "SPUBLISH $t $u"];
 
 /// Commands that a sharded database refuses if their keys are on several groups.
-pub const ONE_GROUP: &[&str] = &[
+pub(super) const ONE_GROUP: &[&str] = &[
     "RENAME $s $s",
     "RENAMENX $l $l",
     "MSETNX $s $v $s $v",
@@ -85,7 +85,7 @@ pub const ONE_GROUP: &[&str] = &[
 ];
 
 /// Commands that only a database on one group runs exactly.
-pub const PINNED: &[&str] = &[
+pub(super) const PINNED: &[&str] = &[
     "SWAPDB $d $d",
     "EVAL return~redis.call('incr',ARGV[1]) 0 $s",
     "EVAL return~redis.call('dbsize') 0",
@@ -95,7 +95,7 @@ pub const PINNED: &[&str] = &[
 /// Pipelines that change or read the script cache. They have no other commands, because a proxy
 /// retries an `EVALSHA` with the cache as it is after the rest of the pipeline. A script that was
 /// only sent with `EVAL` is known at once only to the proxy that has seen it.
-pub const SCRIPT_CACHE: &[&[&str]] = &[
+pub(super) const SCRIPT_CACHE: &[&[&str]] = &[
     &["SCRIPT LOAD return{redis.call('incr',KEYS[1]),ARGV[1]}"],
     &["SCRIPT LOAD return{redis.call('incr',KEYS[1]),ARGV[1]}"],
     &["SCRIPT EXISTS cdfa1f513b6162411a3ed3ed3f16dd208cc4c26b"],
@@ -107,7 +107,7 @@ pub const SCRIPT_CACHE: &[&[&str]] = &[
 ];
 
 /// Commands about the whole product, which are not sent in a transaction.
-pub const PRODUCT: &[&str] = &[
+pub(super) const PRODUCT: &[&str] = &[
     LIBRARY,
     LIBRARY,
     "FUNCTION DELETE lib",
@@ -123,7 +123,7 @@ const LIBRARY: &str = "FUNCTION LOAD #!lua~name=lib\nredis.register_function('pu
                        function(keys,args)return~redis.call('rpush',keys[1],args[1])end)";
 
 /// Reads that end by their timeout if they find nothing.
-pub const TIMEOUTS: &[&str] = &[
+pub(super) const TIMEOUTS: &[&str] = &[
     "BLPOP $l $l 0.01",
     "BRPOP $k 0.01",
     "BZPOPMAX $z $z 0.01",
@@ -134,13 +134,13 @@ pub const TIMEOUTS: &[&str] = &[
 ];
 
 /// Requests that are rejected before they run, which aborts a transaction.
-pub const MISTAKES: &[&str] = &["GET", "SET $s", "LPUSH $l"];
+pub(super) const MISTAKES: &[&str] = &["GET", "SET $s", "LPUSH $l"];
 
 /// Requests that fail without aborting a transaction, or are wrong outside of one.
-pub const NESTED: &[&str] = &["MULTI", "WATCH $k", "UNWATCH"];
+pub(super) const NESTED: &[&str] = &["MULTI", "WATCH $k", "UNWATCH"];
 
 /// What subscribers send.
-pub const SUBSCRIBERS: &[&str] = &[
+pub(super) const SUBSCRIBERS: &[&str] = &[
     "SUBSCRIBE $c",
     "SUBSCRIBE $c $c",
     "PSUBSCRIBE $p",
@@ -157,7 +157,7 @@ pub const SUBSCRIBERS: &[&str] = &[
 ];
 
 /// Blocking reads of one kind of key. `$1` and `$2` are the keys of the scene.
-pub struct Waits {
+pub(super) struct Waits {
     /// The placeholder of the keys.
     pub kind: char,
     /// Reads that need one group for their keys, or wait differently on several.
@@ -168,7 +168,7 @@ pub struct Waits {
     pub feed: &'static str,
 }
 
-pub const WAITS: &[Waits] = &[
+pub(super) const WAITS: &[Waits] = &[
     Waits {
         kind: 'l',
         on_one_group: &[
@@ -201,7 +201,7 @@ pub const WAITS: &[Waits] = &[
 ];
 
 /// Reads that show the whole value of a key of each kind.
-pub const CONTENTS: [(char, &str); 6] = [
+pub(super) const CONTENTS: [(char, &str); 6] = [
     ('s', "GET $1"),
     ('l', "LRANGE $1 0 -1"),
     ('e', "SMEMBERS $1"),

@@ -17,7 +17,7 @@ const RANGE: RangeInclusive<TimeSpan> = TimeSpan::from_millis(100)..=TimeSpan::f
 
 /// The setting `ha_lease`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd)]
-pub enum HaLease {
+pub(crate) enum HaLease {
     /// Proxies write without leases.
     Off,
     /// A duration that suits most clusters.
@@ -29,7 +29,7 @@ pub enum HaLease {
 
 impl HaLease {
     /// Returns the value for the sentinels, where zero means off.
-    pub fn duration(self) -> Duration {
+    pub(crate) fn duration(self) -> Duration {
         match self {
             Self::Off => Duration::ZERO,
             Self::Auto => DEFAULT.duration(),
@@ -40,7 +40,7 @@ impl HaLease {
 
 /// An invalid value of `ha_lease`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
+pub(crate) enum Invalid {
     /// Not a duration.
     #[error("{0}, \"auto\" or \"off\"")]
     Span(#[from] InvalidTimeSpan),

@@ -7,13 +7,13 @@ use super::Settings;
 
 impl Settings {
     /// Returns the dashboard's own login at the servers.
-    pub fn server_login(&self) -> Login {
+    pub(crate) fn server_login(&self) -> Login {
         let (user, password) = (&self.product_auth_user, &self.product_auth_pass);
         Login::of_product(user, password, &self.product_auth)
     }
 
     /// Returns the sentinels' login at the servers.
-    pub fn monitor_login(&self) -> Login {
+    pub(crate) fn monitor_login(&self) -> Login {
         match self.sentinel_server_user.as_str() {
             "" => self.server_login(),
             user => Login::of_product(user, &self.sentinel_server_pass, &self.product_auth),

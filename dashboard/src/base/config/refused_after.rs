@@ -14,7 +14,7 @@ const MIN: TimeSpan = TimeSpan::from_millis(100);
 
 /// The setting `sentinel_refused_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
-pub enum RefusedAfter {
+pub(crate) enum RefusedAfter {
     /// A refused connection counts like any other missing reply.
     Off,
     /// This duration.
@@ -23,10 +23,10 @@ pub enum RefusedAfter {
 
 impl RefusedAfter {
     /// The maximum. A larger value is probably a mistake: a number without a unit is in seconds.
-    pub const MAX: Self = Self::Fixed(TimeSpan::from_secs(60));
+    pub(crate) const MAX: Self = Self::Fixed(TimeSpan::from_secs(60));
 
     /// Returns the value for the sentinels, where zero means off.
-    pub fn duration(self) -> Duration {
+    pub(crate) fn duration(self) -> Duration {
         match self {
             Self::Off => Duration::ZERO,
             Self::Fixed(span) => span.duration(),
@@ -42,7 +42,7 @@ impl Default for RefusedAfter {
 
 /// An invalid value of `sentinel_refused_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
+pub(crate) enum Invalid {
     /// Not a duration.
     #[error("{0}, or \"off\"")]
     Span(#[from] InvalidTimeSpan),

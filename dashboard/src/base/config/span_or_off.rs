@@ -8,17 +8,17 @@ use codis_core::units::{InvalidTimeSpan, TimeSpan};
 use serde::{Serialize, Serializer};
 
 /// The setting `ha_backlog_span`.
-pub type BacklogSpan = SpanOrOff<1000>;
+pub(crate) type BacklogSpan = SpanOrOff<1000>;
 /// The setting `ha_replace_after`.
-pub type ReplaceAfter = SpanOrOff<1000>;
+pub(crate) type ReplaceAfter = SpanOrOff<1000>;
 /// The setting `ha_unclean_after`.
-pub type UncleanAfter = SpanOrOff<1000>;
+pub(crate) type UncleanAfter = SpanOrOff<1000>;
 /// The setting `sentinel_unreachable_after`. TCP first retransmits after 200 ms.
-pub type UnreachableAfter = SpanOrOff<300>;
+pub(crate) type UnreachableAfter = SpanOrOff<300>;
 
 /// A duration of at least `MIN_MS` milliseconds, or off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
-pub enum SpanOrOff<const MIN_MS: u32> {
+pub(crate) enum SpanOrOff<const MIN_MS: u32> {
     /// The feature is disabled.
     Off,
     /// This duration.
@@ -27,7 +27,7 @@ pub enum SpanOrOff<const MIN_MS: u32> {
 
 impl<const MIN_MS: u32> SpanOrOff<MIN_MS> {
     /// Returns the value for the sentinels, where zero means off.
-    pub fn duration(self) -> Duration {
+    pub(crate) fn duration(self) -> Duration {
         match self {
             Self::Off => Duration::ZERO,
             Self::Fixed(span) => span.duration(),
@@ -37,7 +37,7 @@ impl<const MIN_MS: u32> SpanOrOff<MIN_MS> {
 
 /// An invalid value of a [`SpanOrOff`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
+pub(crate) enum Invalid {
     /// Not a duration.
     #[error("{0}, or \"off\"")]
     Span(#[from] InvalidTimeSpan),

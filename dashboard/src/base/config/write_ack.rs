@@ -8,7 +8,7 @@ use super::{HaLease, Settings};
 impl Settings {
     /// Returns the mode that the settings ask for, which applies unless an operator has stored one.
     /// The default needs leases, so `ha_lease = "off"` asks for 0.
-    pub fn write_ack(&self) -> Option<WriteAck> {
+    pub(crate) fn write_ack(&self) -> Option<WriteAck> {
         let without_leases = (self.ha_lease == HaLease::Off).then_some(WriteAck::Replicas(0));
         self.proxy_write_ack.or(without_leases)
     }

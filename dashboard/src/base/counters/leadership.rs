@@ -11,7 +11,7 @@ use prometheus_client::registry::Registry;
 
 /// The outcome of a call that a standby forwarded to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Forwarded {
+pub(crate) enum Forwarded {
     /// The leader responded, with success or an error.
     Answered,
     /// The leader did not respond in time, and the standby answered from its own records.
@@ -47,7 +47,7 @@ struct ByOutcome {
 
 /// The durations of forwarded calls, by outcome. Clones share them.
 #[derive(Clone, Debug)]
-pub struct Forwards(Family<ByOutcome, Histogram, fn() -> Histogram>);
+pub(crate) struct Forwards(Family<ByOutcome, Histogram, fn() -> Histogram>);
 
 impl Default for Forwards {
     fn default() -> Self {
@@ -70,7 +70,7 @@ impl Forwards {
     }
 
     /// Records a forwarded call.
-    pub fn count(&self, outcome: Forwarded, took: Duration) {
+    pub(crate) fn count(&self, outcome: Forwarded, took: Duration) {
         let outcome = outcome.name();
         let family = self.0.get_or_create(&ByOutcome { outcome });
         family.observe(took.as_secs_f64());
@@ -79,7 +79,7 @@ impl Forwards {
 
 /// What refused an order or a change of a dashboard that is no longer the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RefusedBy {
+pub(crate) enum RefusedBy {
     /// This process, because its lease had ended.
     Lease,
     /// The store, because the leader record names another dashboard.
@@ -107,7 +107,7 @@ struct By {
 
 /// Counts the operations refused to a former leader. Clones share the counts.
 #[derive(Clone, Debug)]
-pub struct Refusals(Family<By, Counter>);
+pub(crate) struct Refusals(Family<By, Counter>);
 
 impl Default for Refusals {
     fn default() -> Self {
@@ -127,13 +127,13 @@ impl Refusals {
     }
 
     /// Counts one refusal.
-    pub fn count(&self, by: RefusedBy) {
+    pub(crate) fn count(&self, by: RefusedBy) {
         let by = by.name();
         self.0.get_or_create(&By { by }).inc();
     }
 
     /// Returns the number of refusals by `by`.
-    pub fn get(&self, by: RefusedBy) -> u64 {
+    pub(crate) fn get(&self, by: RefusedBy) -> u64 {
         let by = by.name();
         self.0.get_or_create(&By { by }).get()
     }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 /// An ordered list of writes, at most one per record.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Batch {
+pub(crate) struct Batch {
     writes: Vec<Planned>,
 }
 
@@ -26,7 +26,7 @@ struct Planned {
 
 impl Batch {
     /// Builds a batch from the last change of each path. Earlier changes are not encoded.
-    pub fn of<T>(
+    pub(super) fn of<T>(
         changes: impl DoubleEndedIterator<Item = (String, T)>,
         encode: impl Fn(T) -> Option<Vec<u8>>,
     ) -> Self {
@@ -43,23 +43,23 @@ impl Batch {
     }
 
     /// Returns true if there is nothing to write.
-    pub const fn is_empty(&self) -> bool {
+    pub(super) const fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
     /// Returns the number of records that the batch writes.
-    pub const fn len(&self) -> usize {
+    pub(super) const fn len(&self) -> usize {
         self.writes.len()
     }
 
     /// Decodes a stored batch.
-    pub fn decode(text: &[u8]) -> Result<Self, serde_json::Error> {
+    pub(super) fn decode(text: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(text)
     }
 
     /// Makes all writes or none, if a record still has the value in `condition`. A batch
     /// that exceeds one commit is first stored at `edit`.
-    pub async fn store(
+    pub(super) async fn store(
         &self,
         coordinator: &codis_coordinator::Shared,
         edit: &str,
@@ -89,7 +89,7 @@ impl Batch {
     }
 
     /// Applies a batch that is stored at `edit`, and deletes that record.
-    pub async fn carry_out(
+    pub(crate) async fn carry_out(
         &self,
         coordinator: &codis_coordinator::Shared,
         edit: &str,

@@ -12,7 +12,7 @@ impl Store {
     ///
     /// # Errors
     /// The store does not answer.
-    pub async fn other_groups(&self) -> Result<Vec<(String, Group)>, Error> {
+    pub(crate) async fn other_groups(&self) -> Result<Vec<(String, Group)>, Error> {
         let mut found = Vec::new();
         for product in &self.other_products().await? {
             let groups = self.coordinator.read_dir(&paths::groups(product)).await;

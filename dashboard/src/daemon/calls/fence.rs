@@ -18,7 +18,7 @@ const IDLE_MAX: usize = 4;
 
 /// Idle connections, by sentinel.
 #[derive(Default)]
-pub struct Connections(Mutex<BTreeMap<String, Vec<Peer>>>);
+pub(crate) struct Connections(Mutex<BTreeMap<String, Vec<Peer>>>);
 
 impl fmt::Debug for Connections {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -28,7 +28,7 @@ impl fmt::Debug for Connections {
 
 impl Connections {
     /// Asks one sentinel to raise the floor of a group.
-    pub async fn fence(
+    pub(crate) async fn fence(
         &self,
         context: &Context,
         sentinel: &str,

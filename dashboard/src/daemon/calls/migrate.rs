@@ -23,7 +23,7 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 /// Connections to sources. A source has one command out at a time, so one connection each; it is
 /// kept while it is good and used.
 #[derive(Debug)]
-pub struct Connections {
+pub(crate) struct Connections {
     login: Login,
     method: MigrationMethod,
     timeout: Duration,
@@ -47,7 +47,7 @@ impl std::fmt::Debug for Source {
 
 impl Connections {
     /// No connections yet.
-    pub fn new(settings: &Settings) -> Self {
+    pub(super) fn new(settings: &Settings) -> Self {
         Self {
             login: settings.server_login(),
             method: settings.migration_method,
@@ -63,7 +63,7 @@ impl Connections {
     ///
     /// # Errors
     /// The source refused or did not answer; it may or may not have moved keys.
-    pub async fn migrate(&self, command: &Command) -> Result<Outcome, Error> {
+    pub(crate) async fn migrate(&self, command: &Command) -> Result<Outcome, Error> {
         let target: Addr = command
             .target
             .parse()
@@ -99,7 +99,7 @@ impl Connections {
     ///
     /// # Errors
     /// The source does not answer.
-    pub async fn quiesce(&self, source: &str) -> Result<(), Error> {
+    pub(crate) async fn quiesce(&self, source: &str) -> Result<(), Error> {
         let mut peer = Peer::connect_as(source, &self.login, ANSWER_MAX).await?;
         peer.ping().await?;
         if self.method == MigrationMethod::Sync {

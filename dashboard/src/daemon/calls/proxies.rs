@@ -20,7 +20,7 @@ use crate::term::proxies::StatsLine;
 
 /// Connections to proxies that are kept from one call to the next, by token.
 #[derive(Debug, Default)]
-pub struct Kept {
+pub(crate) struct Kept {
     /// The connections for polling statistics.
     lines: Mutex<BTreeMap<String, StatsLine>>,
     /// Those that a kernel took, for the probe that follows.
@@ -31,7 +31,7 @@ pub struct Kept {
 ///
 /// # Errors
 /// The proxy refused or did not answer, or the lease is over.
-pub async fn call(
+pub(crate) async fn call(
     context: &Context,
     kept: &Kept,
     proxy: &Proxy,
@@ -92,7 +92,10 @@ pub async fn call(
 ///
 /// # Errors
 /// The step that failed, and why.
-pub async fn identify(context: &Context, addr: &str) -> Result<Box<Proxy>, (String, String)> {
+pub(crate) async fn identify(
+    context: &Context,
+    addr: &str,
+) -> Result<Box<Proxy>, (String, String)> {
     let failed = |step: &str, why: String| (step.to_owned(), why);
     let api = &context.proxies;
     let proxy = api.meet(addr).await;

@@ -23,7 +23,7 @@ use crate::watchers::sentinels;
 /// How long a proxy may take to report its leases.
 const LEASES_MAX: Duration = Duration::from_millis(300);
 
-pub async fn answer(context: &Context, query: Query) -> Reading {
+pub(crate) async fn answer(context: &Context, query: Query) -> Reading {
     let (cluster, polls) = (context.state.cluster(), &context.polls);
     match query {
         Query::RunIds => {

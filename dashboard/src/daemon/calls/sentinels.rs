@@ -19,7 +19,7 @@ use crate::watchers::sentinels::{self, Reconciler};
 /// How long a sentinel may take to answer during a promotion.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-pub async fn call(
+pub(crate) async fn call(
     context: &Context,
     reconciler: &Reconciler,
     (audit, addr): (&Audit, &str),

@@ -8,7 +8,7 @@ use crate::peers::servers::{ANSWER_MAX, configure, disconnect, info};
 use crate::term::context::Context;
 use crate::term::state::Audit;
 
-pub async fn call(
+pub(crate) async fn call(
     context: &Context,
     audit: &Audit,
     addr: &str,

@@ -118,7 +118,7 @@ const COUNTERS: [Row; 3] = [
 ];
 
 /// Encodes the metrics of all servers.
-pub fn servers(
+pub(crate) fn servers(
     out: &mut DescriptorEncoder<'_>,
     cluster: &Cluster,
     answers: &BTreeMap<String, ServerStats>,
@@ -166,7 +166,7 @@ pub fn servers(
 }
 
 /// Encodes the reasons why groups could not fail over.
-pub fn blocked(
+pub(crate) fn blocked(
     out: &mut DescriptorEncoder<'_>,
     groups: &BTreeMap<String, Vec<Blocked>>,
 ) -> Encoded {
@@ -185,7 +185,7 @@ pub fn blocked(
 }
 
 /// Encodes the groups that are expected to lack a replica.
-pub fn drained(out: &mut DescriptorEncoder<'_>, cluster: &Cluster) -> Encoded {
+pub(crate) fn drained(out: &mut DescriptorEncoder<'_>, cluster: &Cluster) -> Encoded {
     let help = "1 if all replicas of a group are on drained hosts";
     let mut family = out.encode_descriptor("group_drained", help, None, MetricType::Gauge)?;
     let hosts = &cluster.maintenance().drained;
@@ -199,7 +199,7 @@ pub fn drained(out: &mut DescriptorEncoder<'_>, cluster: &Cluster) -> Encoded {
 }
 
 /// Encodes the spares and the retired servers.
-pub fn spares(out: &mut DescriptorEncoder<'_>, spares: &[SpareStatus]) -> Encoded {
+pub(crate) fn spares(out: &mut DescriptorEncoder<'_>, spares: &[SpareStatus]) -> Encoded {
     let help = "1 for each spare or retired server, with its state";
     let mut family = out.encode_descriptor("spare", help, None, MetricType::Gauge)?;
     for spare in spares {
@@ -213,7 +213,7 @@ pub fn spares(out: &mut DescriptorEncoder<'_>, spares: &[SpareStatus]) -> Encode
 }
 
 /// Encodes why writes fail, and where data is at risk or was lost.
-pub fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encoded {
+pub(crate) fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encoded {
     let help = "1 for each reason why writes fail, or data is at risk or was lost";
     let mut family = out.encode_descriptor("problem", help, None, MetricType::Gauge)?;
     let labels = |problem: &Problem| {
@@ -231,7 +231,7 @@ pub fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encode
 }
 
 /// Encodes the findings, without their consequences.
-pub fn findings(out: &mut DescriptorEncoder<'_>, findings: &[Finding]) -> Encoded {
+pub(crate) fn findings(out: &mut DescriptorEncoder<'_>, findings: &[Finding]) -> Encoded {
     let help = "1 for each finding";
     let mut family = out.encode_descriptor("finding", help, None, MetricType::Gauge)?;
     for finding in findings {
@@ -247,7 +247,7 @@ pub fn findings(out: &mut DescriptorEncoder<'_>, findings: &[Finding]) -> Encode
 }
 
 /// Encodes the acknowledgement mode and the in-sync sets.
-pub fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encoded {
+pub(crate) fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encoded {
     let help = "1 if this configured value of proxy_write_ack is in force";
     let mut family = out.encode_descriptor("write_ack", help, None, MetricType::Gauge)?;
     let labels = [("mode", section.mode.to_string())];
@@ -275,7 +275,11 @@ pub fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encod
 }
 
 /// Encodes the size of recent data losses.
-pub fn losses(out: &mut DescriptorEncoder<'_>, cluster: &Cluster, all: &[LostWrites]) -> Encoded {
+pub(crate) fn losses(
+    out: &mut DescriptorEncoder<'_>,
+    cluster: &Cluster,
+    all: &[LostWrites],
+) -> Encoded {
     let help = "Lower bound of the bytes of writes lost in failovers of the last 15 minutes";
     let mut family = out.encode_descriptor("group_lost_bytes", help, None, MetricType::Gauge)?;
     for group in cluster.groups() {
@@ -287,7 +291,11 @@ pub fn losses(out: &mut DescriptorEncoder<'_>, cluster: &Cluster, all: &[LostWri
 }
 
 /// Encodes which proxies answer, and which do not have the newest slots.
-pub fn proxies(out: &mut DescriptorEncoder<'_>, context: &Context, cluster: &Cluster) -> Encoded {
+pub(crate) fn proxies(
+    out: &mut DescriptorEncoder<'_>,
+    context: &Context,
+    cluster: &Cluster,
+) -> Encoded {
     let revision = context.state.view().revision;
     let shown = context.state.shown();
     let answers = context.polls.proxies();

@@ -36,7 +36,7 @@ const GAUGES: [Row; 4] = [
     }),
 ];
 
-pub fn encode(
+pub(crate) fn encode(
     out: &mut DescriptorEncoder<'_>,
     cluster: &Cluster,
     syncs: &BTreeMap<String, SyncProgress>,

@@ -7,7 +7,7 @@ use prometheus_client::metrics::MetricType;
 
 use super::{Encoded, gauge};
 
-pub fn encode(out: &mut DescriptorEncoder<'_>, zones: &[ZoneRole]) -> Encoded {
+pub(crate) fn encode(out: &mut DescriptorEncoder<'_>, zones: &[ZoneRole]) -> Encoded {
     let known = (zones.iter()).filter_map(|row| Some((row.zone.as_str(), row.behind_seconds?)));
     let help = "How far behind a standby zone is; only zones for which that is known";
     let name = "standby_behind_seconds";

@@ -23,7 +23,7 @@ const PRODUCTS_MAX: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// It does not answer, in its own words or those of the network.
-pub async fn probe(
+pub(crate) async fn probe(
     context: &Context,
     group: u32,
     addr: &str,

@@ -27,7 +27,7 @@ const NAME_BYTES_MAX: usize = 1024;
 ///
 /// # Errors
 /// The group does not exist, or another scan is running.
-pub fn start_scan(context: &Arc<Context>, query: ScanQuery) -> Result<i64, Failure> {
+pub(crate) fn start_scan(context: &Arc<Context>, query: ScanQuery) -> Result<i64, Failure> {
     query
         .group
         .map(|it| context.state.cluster().group(it).map(drop))

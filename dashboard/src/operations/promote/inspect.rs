@@ -18,7 +18,7 @@ const KEPT_FOR: Duration = Duration::from_millis(500);
 
 /// Connections to servers that answered, by address.
 #[derive(Debug, Default)]
-pub struct Inspected(Mutex<BTreeMap<String, Kept>>);
+pub(crate) struct Inspected(Mutex<BTreeMap<String, Kept>>);
 
 struct Kept {
     peer: Peer,
@@ -33,7 +33,7 @@ impl std::fmt::Debug for Kept {
 
 impl Inspected {
     /// Asks a server what it is; `master` is the one of its group.
-    pub async fn inspect(&self, context: &Context, addr: &str, master: &str) -> ServerState {
+    pub(crate) async fn inspect(&self, context: &Context, addr: &str, master: &str) -> ServerState {
         let asked = match self.take(addr) {
             Some(peer) => Some(ask(peer).await),
             None => None,

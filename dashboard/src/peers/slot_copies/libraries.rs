@@ -8,7 +8,7 @@ use crate::term::context::Context;
 
 /// Starts to copy libraries to the groups that own slots now, and owned none `before`. Nothing
 /// waits for it, because an assignment must also work while the old owners are down.
-pub fn spread_libraries(context: &Context, before: &Cluster) {
+pub(crate) fn spread_libraries(context: &Context, before: &Cluster) {
     let (old, new) = (masters(before), masters(&context.state.cluster()));
     // A group that still has slots is the most likely one to be running.
     let Some(source) = old.intersection(&new).chain(&old).next() else {

@@ -18,13 +18,13 @@ use crate::term::context::Context;
 
 /// The product as the leading dashboard sees it during one term.
 #[derive(Debug)]
-pub struct Leader {
+pub(crate) struct Leader {
     context: Arc<Context>,
     stops: Arc<Stops>,
 }
 
 impl Leader {
-    pub fn new(context: Arc<Context>) -> Self {
+    pub(super) fn new(context: Arc<Context>) -> Self {
         let stops = Stops::start(context.clone());
         Self { context, stops }
     }

@@ -16,7 +16,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 30;
 
 /// Follows the records until the term ends.
-pub async fn delete_unused(context: Arc<Context>) {
+pub(crate) async fn delete_unused(context: Arc<Context>) {
     let mut views = context.state.subscribe();
     let mut before = receivers(&context.state.cluster());
     while views.changed().await.is_ok() {

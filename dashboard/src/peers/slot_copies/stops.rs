@@ -38,7 +38,7 @@ type ByGroup = BTreeMap<u32, Stop>;
 
 /// The stops of one term.
 #[derive(Debug)]
-pub struct Stops {
+pub(crate) struct Stops {
     context: Arc<Context>,
     groups: Mutex<ByGroup>,
     added: Notify,
@@ -48,7 +48,7 @@ pub struct Stops {
 
 impl Stops {
     /// Starts the task that loads, stores and ends stops.
-    pub fn start(context: Arc<Context>) -> Arc<Self> {
+    pub(super) fn start(context: Arc<Context>) -> Arc<Self> {
         let stops = Arc::new(Self {
             context,
             groups: Mutex::default(),
@@ -60,7 +60,7 @@ impl Stops {
     }
 
     /// Fails, with the reason, if no slot may be copied to this master.
-    pub async fn check(&self, target: &str) -> Result<(), String> {
+    pub(super) async fn check(&self, target: &str) -> Result<(), String> {
         let mut loaded = self.loaded.subscribe();
         let _sender_is_alive = loaded.wait_for(Option::is_some).await.is_ok();
         loaded.borrow().clone().transpose()?;
@@ -71,7 +71,7 @@ impl Stops {
     }
 
     /// Stops the copies to the group of a master until the operator acts.
-    pub fn add(&self, target: &str, obstacle: &Obstacle) {
+    pub(super) fn add(&self, target: &str, obstacle: &Obstacle) {
         if let Some(group) = self.group_of(target) {
             lock(&self.groups).entry(group).or_insert_with(|| Stop {
                 reason: describe(obstacle),
@@ -163,7 +163,7 @@ impl Stops {
 }
 
 /// Returns the error of a slot that cannot migrate, with the ways to continue.
-pub fn describe(obstacle: &Obstacle) -> String {
+pub(crate) fn describe(obstacle: &Obstacle) -> String {
     let advice = match obstacle {
         Obstacle::Evicted(_) | Obstacle::NoRoom { evicts: true, .. } => {
             "if it is a cache, set migration_allow_eviction in the dashboard's settings. Even \

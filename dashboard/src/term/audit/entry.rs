@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// A call, change or order, with its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// When the operation ended, in UTC.
     pub at: String,
     /// A request, a change of records, or an order to a peer.
@@ -36,7 +36,7 @@ pub struct Entry {
 impl Entry {
     /// Returns a copy that has the number of records instead of the records.
     #[must_use]
-    pub fn without_records(&self) -> Self {
+    pub(crate) fn without_records(&self) -> Self {
         Self {
             records: Vec::new(),
             records_left_out: self.records.len(),
@@ -45,7 +45,7 @@ impl Entry {
     }
 
     /// Returns true if both entries describe the same event, ignoring their records.
-    pub fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         let event = |entry: &Self| (entry.kind, entry.took_ms);
         self.at == other.at
             && event(self) == event(other)
@@ -62,7 +62,7 @@ const fn is_zero(count: &usize) -> bool {
 /// What an entry is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub(crate) enum Kind {
     /// An HTTP request.
     Call,
     /// A change of records.
@@ -73,7 +73,7 @@ pub enum Kind {
 
 /// An order to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Ordered {
+pub(crate) struct Ordered {
     /// The peer's address.
     pub to: String,
     /// The command without its secrets, or the call to a proxy's API.
@@ -83,7 +83,7 @@ pub struct Ordered {
 /// A record before and after a change. Adjacent slots with the same change are merged into one
 /// value, without their ids.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Changed {
+pub(crate) struct Changed {
     /// `slot-[7]`, `slot-[0-511]`, `group-[1]`, `proxy-[TOKEN]`, `sentinel`, `ha group-[1]`.
     pub record: String,
     /// The epoch of the record's group after the change; 0 if there is none.
@@ -97,7 +97,7 @@ pub struct Changed {
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", content = "cause", rename_all = "lowercase")]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The operation succeeded.
     Done,
     /// The operation broke a rule and changed nothing, or the peer rejected the order.
@@ -109,7 +109,7 @@ pub enum Outcome {
 
 impl Outcome {
     /// Returns the name that the JSON form uses.
-    pub const fn name(&self) -> &'static str {
+    pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Done => "done",
             Self::Refused(_) => "refused",

@@ -25,7 +25,7 @@ const MODE: u32 = 0o640;
 
 /// A handle to the writing thread.
 #[derive(Debug)]
-pub struct Writer {
+pub(crate) struct Writer {
     queue: SyncSender<Message>,
     lost: Counter,
 }
@@ -40,7 +40,7 @@ impl Writer {
     ///
     /// # Errors
     /// The file cannot be opened or the thread cannot be started.
-    pub fn open(path: &Path, bytes_max: u64, lost: Counter) -> io::Result<Self> {
+    pub(super) fn open(path: &Path, bytes_max: u64, lost: Counter) -> io::Result<Self> {
         let log = Log::open(path, bytes_max).map_err(|error| {
             let text = format!(
                 "audit_log {}: {error}; name a file that this user may write",
@@ -57,7 +57,7 @@ impl Writer {
     }
 
     /// Queues a line; never waits.
-    pub fn write(&self, line: String) {
+    pub(super) fn write(&self, line: String) {
         match self.queue.try_send(Message::Line(line)) {
             Ok(()) => {}
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
@@ -67,7 +67,7 @@ impl Writer {
     }
 
     /// Waits, for a bounded time, until the queued lines are written.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let (done, written) = mpsc::sync_channel(1);
         if self.queue.try_send(Message::Flush(done)).is_ok() {
             // A hung disk must not delay the exit of the process.

@@ -64,7 +64,7 @@ impl Waiting {
 
 /// The task that stores acts.
 #[derive(Debug)]
-pub struct Persister {
+pub(crate) struct Persister {
     task: JoinHandle<()>,
     end: CancellationToken,
 }
@@ -72,7 +72,7 @@ pub struct Persister {
 impl Persister {
     /// Starts storing the acts of `log`. Each time `led` becomes true, the acts that earlier
     /// leaders stored are added to the log.
-    pub fn start(
+    pub(crate) fn start(
         log: &AuditLog,
         coordinator: &Shared,
         model: &Topom,
@@ -94,7 +94,7 @@ impl Persister {
     }
 
     /// Stops the task after one last attempt, bounded in time, to store the remaining acts.
-    pub async fn end(self) {
+    pub(crate) async fn end(self) {
         self.end.cancel();
         if tokio::time::timeout(END_MAX, self.task).await.is_err() {
             tracing::warn!("cannot store the last audit log entries: no answer in time");
@@ -104,7 +104,7 @@ impl Persister {
 
 impl AuditLog {
     /// Waits, for a bounded time, until the acts of earlier leaders are in the log.
-    pub async fn has_read(&self) {
+    pub(crate) async fn has_read(&self) {
         let mut read = self.inner.read.subscribe();
         let _ = tokio::time::timeout(READER_WAITS_MAX, read.wait_for(|read| *read)).await;
     }

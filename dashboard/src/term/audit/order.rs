@@ -17,7 +17,7 @@ const REPEAT_EVERY: Duration = Duration::from_secs(600);
 const REPEATS_MAX: usize = 4096;
 
 /// Why an order was not carried out.
-pub trait Fault: fmt::Display {
+pub(crate) trait Fault: fmt::Display {
     /// Returns true if the order certainly had no effect, because the peer or this side refused it.
     fn is_no(&self) -> bool;
 }
@@ -44,7 +44,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// Returns the error of `work`.
-    pub async fn ordered<T, E: Fault>(
+    pub(crate) async fn ordered<T, E: Fault>(
         &self,
         audit: &Audit,
         to: &str,

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use super::{Entry, Kind, Outcome};
 
 /// The most acts, and the most steps, that are kept.
-pub const RECENT_MAX: usize = 1000;
+pub(crate) const RECENT_MAX: usize = 1000;
 /// The most bytes of acts, and of steps, measured by their length in the file.
 pub(super) const BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The two classes of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Of {
+pub(crate) enum Of {
     /// Calls that were not refused, with their changes, failovers and replacements.
     Acts,
     /// All else: orders to peers, what dashboard and proxies do by themselves, and refused calls.

@@ -13,7 +13,7 @@ use super::Changed;
 impl Changed {
     /// Describes how `changes` alter the records in `before`. Adjacent slots with the same change
     /// are merged, so an assignment of a thousand slots yields only a few values.
-    pub fn all(before: &Cluster, changes: &[Change]) -> Vec<Self> {
+    pub(crate) fn all(before: &Cluster, changes: &[Change]) -> Vec<Self> {
         let mut records = Vec::new();
         let mut run: Option<Run> = None;
         for change in changes {

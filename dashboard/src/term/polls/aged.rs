@@ -17,7 +17,7 @@ use codis_runtime::peer::{self, Info};
 pub(super) const FRESH_MAX: Duration = Duration::from_secs(6);
 
 /// The statistics of one kind of peer. They are stored as received, and converted when read.
-pub trait PeerStats {
+pub(crate) trait PeerStats {
     /// How it is shown.
     type Report: Report;
 
@@ -26,7 +26,7 @@ pub trait PeerStats {
 }
 
 /// An entry of `/topom/stats`.
-pub trait Report {
+pub(crate) trait Report {
     /// Returns the report of a failed poll: an error, or a timeout.
     fn failed(error: Option<RemoteError>, timeout: bool) -> Self;
 
@@ -41,7 +41,7 @@ pub trait Report {
 
 /// Why a poll failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// It did not answer in time.
     TimedOut,
     /// What went wrong.
@@ -49,11 +49,11 @@ pub enum Failure {
 }
 
 /// The outcome of one poll.
-pub type Outcome<F> = Result<F, Failure>;
+pub(crate) type Outcome<F> = Result<F, Failure>;
 
 /// The answers of one kind of peer, by address or token.
 #[derive(Debug)]
-pub struct Answers<F> {
+pub(crate) struct Answers<F> {
     peers: BTreeMap<String, Aged<F>>,
 }
 
@@ -81,13 +81,19 @@ impl<F> Default for Answers<F> {
 
 impl<F: PeerStats> Answers<F> {
     /// Stores the outcome of a poll. `unixtime` is the current time, for display.
-    pub fn insert(&mut self, key: &str, outcome: Outcome<F>, unixtime: i64) {
+    pub(crate) fn insert(&mut self, key: &str, outcome: Outcome<F>, unixtime: i64) {
         self.insert_at(key, outcome, unixtime, Instant::now());
     }
 
     /// Like [`Self::insert`], for concurrent polls: one that began before the stored one is
     /// dropped.
-    pub fn insert_asked(&mut self, key: &str, outcome: Outcome<F>, unixtime: i64, asked: Instant) {
+    pub(crate) fn insert_asked(
+        &mut self,
+        key: &str,
+        outcome: Outcome<F>,
+        unixtime: i64,
+        asked: Instant,
+    ) {
         if self.peers.get(key).is_none_or(|held| held.asked <= asked) {
             self.insert(key, outcome, unixtime);
             if let Some(aged) = self.peers.get_mut(key) {
@@ -122,29 +128,29 @@ impl<F: PeerStats> Answers<F> {
     }
 
     /// Keeps the peers that `keep` names.
-    pub fn retain(&mut self, mut keep: impl FnMut(&str) -> bool) {
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&str) -> bool) {
         self.peers.retain(|key, _| keep(key));
     }
 
     /// The last good answer of each peer that ever gave one.
-    pub fn good(&self) -> impl Iterator<Item = (&String, &F)> {
+    pub(crate) fn good(&self) -> impl Iterator<Item = (&String, &F)> {
         self.peers
             .iter()
             .filter_map(|(key, aged)| Some((key, aged.good()?)))
     }
 
     /// Whether a peer was ever asked.
-    pub fn knows(&self, key: &str) -> bool {
+    pub(crate) fn knows(&self, key: &str) -> bool {
         self.peers.contains_key(key)
     }
 
     /// The last good answer of a peer.
-    pub fn get(&self, key: &str) -> Option<&F> {
+    pub(crate) fn get(&self, key: &str) -> Option<&F> {
         self.peers.get(key)?.good()
     }
 
     /// The last answer of a peer, unless it failed to give one.
-    pub fn newest(&self, key: &str) -> Option<&F> {
+    pub(crate) fn newest(&self, key: &str) -> Option<&F> {
         let aged = self.peers.get(key)?;
         aged.good().filter(|_| aged.failed.is_none())
     }
@@ -156,13 +162,13 @@ impl<F: PeerStats> Answers<F> {
     }
 
     /// Returns the last answer of each peer that answers, with the time of its arrival.
-    pub fn answering(&self) -> impl Iterator<Item = (&String, &F, Instant)> {
+    pub(crate) fn answering(&self) -> impl Iterator<Item = (&String, &F, Instant)> {
         let answering = self.peers.iter().filter(|(_, aged)| aged.failed.is_none());
         answering.filter_map(|(key, aged)| Some((key, aged.good()?, aged.heard)))
     }
 
     /// Returns why the last poll has failed, for each peer that does not answer.
-    pub fn failing(&self) -> impl Iterator<Item = (&String, &Failure)> {
+    pub(crate) fn failing(&self) -> impl Iterator<Item = (&String, &Failure)> {
         let peers = self.peers.iter();
         peers.filter_map(|(key, aged)| Some((key, &aged.failed.as_ref()?.0)))
     }
@@ -178,7 +184,7 @@ impl<F: PeerStats> Answers<F> {
     }
 
     /// All answers, those that are stale marked.
-    pub fn shown(&self) -> BTreeMap<String, F::Report> {
+    pub(crate) fn shown(&self) -> BTreeMap<String, F::Report> {
         self.shown_at(Instant::now())
     }
 
@@ -188,13 +194,13 @@ impl<F: PeerStats> Answers<F> {
     }
 
     /// How long ago the peer that answered longest ago did.
-    pub fn oldest(&self) -> Option<Duration> {
+    pub(crate) fn oldest(&self) -> Option<Duration> {
         let heard = self.peers.values().map(|aged| aged.heard).min()?;
         Some(heard.elapsed())
     }
 
     /// How many are stale.
-    pub fn stale(&self) -> usize {
+    pub(crate) fn stale(&self) -> usize {
         let now = Instant::now();
         self.peers
             .values()

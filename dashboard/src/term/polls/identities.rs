@@ -7,7 +7,7 @@ use super::{Polls, held};
 
 /// The facts about a server whose change is a reason to inspect its group.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Polled {
+pub(crate) struct Polled {
     run_id: String,
     /// It shows an id.
     pub has_id: bool,
@@ -17,7 +17,7 @@ pub struct Polled {
 
 impl Polls {
     /// Returns `None` unless the last poll of the server has succeeded.
-    pub fn identity_of(&self, addr: &str) -> Option<Polled> {
+    pub(crate) fn identity_of(&self, addr: &str) -> Option<Polled> {
         let servers = held(&self.servers);
         let info = servers.newest(addr)?;
         Some(Polled {
@@ -28,7 +28,7 @@ impl Polls {
     }
 
     /// Records the server that keeps a group unbound, with the user that it lacks.
-    pub fn set_unbound(&self, group: u32, obstacle: Option<(String, String)>) {
+    pub(crate) fn set_unbound(&self, group: u32, obstacle: Option<(String, String)>) {
         let mut all = held(&self.unbound);
         all.retain(|it| it.group != group);
         all.extend(obstacle.map(|(server, user)| Unbound {
@@ -39,12 +39,12 @@ impl Polls {
     }
 
     /// Returns the groups that cannot be bound.
-    pub fn unbound(&self) -> Vec<Unbound> {
+    pub(crate) fn unbound(&self) -> Vec<Unbound> {
         held(&self.unbound).clone()
     }
 
     /// Returns true if a sentinel is known to lack rosters, and so to refuse names.
-    pub fn has_sentinel_without(&self, field: &str) -> bool {
+    pub(crate) fn has_sentinel_without(&self, field: &str) -> bool {
         let sentinels = held(&self.sentinels);
         let mut monitors = sentinels.good().flat_map(|(_, it)| it.sentinel.values());
         monitors.any(|it| !it.master.contains_key(field))

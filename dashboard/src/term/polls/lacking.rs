@@ -10,7 +10,7 @@ use super::{Polls, held};
 
 /// What one process lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lacking {
+pub(crate) struct Lacking {
     run_id: String,
     commands: Vec<String>,
     kind: ServerKind,
@@ -18,7 +18,7 @@ pub struct Lacking {
 
 impl Polls {
     /// The servers that lack some, with these.
-    pub fn lacks(&self) -> BTreeMap<String, Vec<String>> {
+    pub(crate) fn lacks(&self) -> BTreeMap<String, Vec<String>> {
         let lacking = held(&self.lacking);
         let some = lacking.iter().filter(|(_, one)| !one.commands.is_empty());
         some.map(|(addr, one)| (addr.clone(), one.commands.clone()))
@@ -26,13 +26,13 @@ impl Polls {
     }
 
     /// Whether the process at `addr` has been asked.
-    pub fn knows_commands(&self, addr: &str, run_id: &str) -> bool {
+    pub(crate) fn knows_commands(&self, addr: &str, run_id: &str) -> bool {
         let lacking = held(&self.lacking);
         lacking.get(addr).is_some_and(|one| one.run_id == run_id)
     }
 
     /// The process at `addr` lacks these.
-    pub fn handle_lacking(
+    pub(crate) fn handle_lacking(
         &self,
         addr: &str,
         run_id: String,
@@ -48,7 +48,7 @@ impl Polls {
     }
 
     /// Returns the kind of each server. One whose present process has not been asked is absent.
-    pub fn server_kinds(&self, cluster: &Cluster) -> BTreeMap<String, ServerKind> {
+    pub(crate) fn server_kinds(&self, cluster: &Cluster) -> BTreeMap<String, ServerKind> {
         let kind_of = |addr: &str| {
             let servers = held(&self.servers);
             let Some(info) = servers.newest(addr) else {

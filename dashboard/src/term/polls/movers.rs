@@ -11,18 +11,18 @@ const KNOWN_FOR: Duration = Duration::from_secs(10);
 
 /// By address, with when it was asked.
 #[derive(Debug, Default)]
-pub struct Movers(Mutex<BTreeMap<String, (Instant, bool)>>);
+pub(crate) struct Movers(Mutex<BTreeMap<String, (Instant, bool)>>);
 
 impl Polls {
     /// Returns whether a server has the commands, if that is cached.
-    pub fn is_mover(&self, addr: &str) -> Option<bool> {
+    pub(crate) fn is_mover(&self, addr: &str) -> Option<bool> {
         let known = held(&self.movers.0);
         let (at, is_mover) = known.get(addr)?;
         (at.elapsed() < KNOWN_FOR).then_some(*is_mover)
     }
 
     /// Caches whether a server has the commands.
-    pub fn handle_mover(&self, addr: &str, is_mover: bool) {
+    pub(crate) fn handle_mover(&self, addr: &str, is_mover: bool) {
         let mut known = held(&self.movers.0);
         known.retain(|_, (at, _)| at.elapsed() < KNOWN_FOR);
         known.insert(addr.to_owned(), (Instant::now(), is_mover));

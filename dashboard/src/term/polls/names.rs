@@ -15,7 +15,7 @@ use super::{Polls, held};
 
 /// What was learned so far.
 #[derive(Debug)]
-pub struct Names {
+pub(crate) struct Names {
     origin: Instant,
     aliases: Mutex<Aliases>,
 }
@@ -31,14 +31,14 @@ impl Default for Names {
 
 impl Names {
     /// Forgets servers that are no longer on record.
-    pub fn retain(&self, is_on_record: impl Fn(&str) -> bool) {
+    pub(crate) fn retain(&self, is_on_record: impl Fn(&str) -> bool) {
         held(&self.aliases).retain(is_on_record);
     }
 }
 
 impl Polls {
     /// The server on record that is at an address, however it is written.
-    pub fn on_record(&self, addr: &str) -> Option<String> {
+    pub(crate) fn on_record(&self, addr: &str) -> Option<String> {
         if held(&self.servers).knows(addr) {
             return Some(addr.to_owned());
         }
@@ -59,24 +59,24 @@ impl Polls {
     }
 
     /// All that is known.
-    pub fn aliases(&self) -> Aliases {
+    pub(crate) fn aliases(&self) -> Aliases {
         held(&self.names.aliases).clone()
     }
 
     /// The other addresses of a server on record, as far as they are known.
-    pub fn other_addrs(&self, server: &str) -> BTreeSet<String> {
+    pub(crate) fn other_addrs(&self, server: &str) -> BTreeSet<String> {
         held(&self.names.aliases).of(server)
     }
 
     /// The address of the master that a sentinel watches under a name.
-    pub fn watched(&self, sentinel: &str, name: &str) -> Option<String> {
+    pub(crate) fn watched(&self, sentinel: &str, name: &str) -> Option<String> {
         let sentinels = held(&self.sentinels);
         let monitored = sentinels.newest(sentinel)?.sentinel.get(name)?;
         addr_of(&monitored.master)
     }
 
     /// Whether what a sentinel shows of a master or a replica is about this server on record.
-    pub fn is_about(&self, fields: &MasterFields, server: &str) -> bool {
+    pub(crate) fn is_about(&self, fields: &MasterFields, server: &str) -> bool {
         let run_id = fields.get("runid").filter(|run_id| !run_id.is_empty());
         let is_known = || addr_of(fields).and_then(|addr| self.on_record(&addr));
         (run_id.is_some() && self.run_id(server).as_ref() == run_id)
@@ -96,21 +96,21 @@ impl Polls {
     }
 
     /// Learns which address the name of a server on record stands for.
-    pub fn learn_resolved(&self, addr: &str, server: &str) {
+    pub(crate) fn learn_resolved(&self, addr: &str, server: &str) {
         if addr != server && self.on_record(addr).is_none() {
             held(&self.names.aliases).insert(addr, server);
         }
     }
 
     /// Learns that a server has shown its id at `addr`, which another one may have had before.
-    pub fn learn_verified(&self, addr: &str, server: &str) {
+    pub(crate) fn learn_verified(&self, addr: &str, server: &str) {
         if addr != server {
             held(&self.names.aliases).insert(addr, server);
         }
     }
 
     /// Learns that the process with this run id is at `addr`.
-    pub fn learn_one(&self, addr: &str, info: &Fields) {
+    pub(crate) fn learn_one(&self, addr: &str, info: &Fields) {
         let run_id = info.get("run_id").cloned().unwrap_or_default();
         let addr = addr.to_owned();
         self.learn_all(vec![Listed { addr, run_id }]);
@@ -138,7 +138,7 @@ impl Polls {
 }
 
 /// `host:port` of a master or a replica, as a sentinel shows it.
-pub fn addr_of(fields: &MasterFields) -> Option<String> {
+pub(crate) fn addr_of(fields: &MasterFields) -> Option<String> {
     let port = fields.get("port")?.parse().ok()?;
     Some(Addr::new(fields.get("ip")?.as_str(), port).to_string())
 }

@@ -34,7 +34,7 @@ impl Polls {
     }
 
     /// Returns the digest of a proxy's membership, if its last poll has one.
-    pub fn membership(&self, token: &str) -> Option<u32> {
+    pub(crate) fn membership(&self, token: &str) -> Option<u32> {
         held(&self.proxies).newest(token)?.membership
     }
 
@@ -57,7 +57,7 @@ impl Polls {
     }
 
     /// Returns the priority of a replica at its last poll.
-    pub fn priority(&self, addr: &str) -> Option<u32> {
+    pub(crate) fn priority(&self, addr: &str) -> Option<u32> {
         held(&self.servers)
             .newest(addr)?
             .field("slave_priority")?
@@ -66,7 +66,7 @@ impl Polls {
     }
 
     /// Records that the standby with this admin address has called.
-    pub fn handle_standby(&self, addr: &str) {
+    pub(crate) fn handle_standby(&self, addr: &str) {
         let mut all = held(&self.standbys);
         all.retain(|_, at| at.elapsed() <= STANDBY_SILENCE_MAX);
         if all.len() < STANDBYS_MAX {
@@ -85,7 +85,7 @@ impl Polls {
     }
 
     /// Returns the admin addresses of the standbys that are running.
-    pub fn standbys(&self) -> Vec<String> {
+    pub(crate) fn standbys(&self) -> Vec<String> {
         let all = held(&self.standbys);
         let recent = all
             .iter()
@@ -94,24 +94,24 @@ impl Polls {
     }
 
     /// Records whether all servers of a group sync each write to disk.
-    pub fn set_syncs_each_write(&self, group: u32, syncs: bool) {
+    pub(crate) fn set_syncs_each_write(&self, group: u32, syncs: bool) {
         held(&self.syncs_each_write).insert(group, syncs);
     }
 
     /// Returns that, if it is known in this term.
-    pub fn syncs_each_write(&self, group: u32) -> Option<bool> {
+    pub(crate) fn syncs_each_write(&self, group: u32) -> Option<bool> {
         held(&self.syncs_each_write).get(&group).copied()
     }
 
     /// Replaces the settings in which the servers of a group differ from the product.
-    pub fn set_setting_differences(&self, group: u32, differences: Vec<SettingDiffers>) {
+    pub(crate) fn set_setting_differences(&self, group: u32, differences: Vec<SettingDiffers>) {
         let mut all = held(&self.setting_differences);
         all.retain(|it| it.group != group);
         all.extend(differences);
     }
 
     /// Returns those of all groups.
-    pub fn setting_differences(&self) -> Vec<SettingDiffers> {
+    pub(crate) fn setting_differences(&self) -> Vec<SettingDiffers> {
         held(&self.setting_differences).clone()
     }
 }

@@ -13,10 +13,10 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// How often each is asked.
-pub const EVERY: Duration = Duration::from_secs(1);
+pub(crate) const EVERY: Duration = Duration::from_secs(1);
 /// How often servers are polled while no client reads their statistics. Polling hundreds of them
 /// once a second would waste CPU time.
-pub const EVERY_UNREAD: Duration = Duration::from_secs(3);
+pub(crate) const EVERY_UNREAD: Duration = Duration::from_secs(3);
 /// How long polls stay at the full rate after a client has read the statistics.
 const READ_FOR: Duration = Duration::from_secs(15);
 /// Between two turns.
@@ -26,7 +26,7 @@ const PEERS_IN_A_ROW: u32 = 32;
 
 /// Assigns turns, and tracks whether clients read the statistics.
 #[derive(Debug)]
-pub struct Pace {
+pub(crate) struct Pace {
     origin: Instant,
     every: Duration,
     unread: Duration,
@@ -38,7 +38,7 @@ pub struct Pace {
 
 /// The turn of one peer.
 #[derive(Clone, Copy, Debug)]
-pub struct Turn(u32);
+pub(crate) struct Turn(u32);
 
 impl Default for Pace {
     fn default() -> Self {
@@ -56,17 +56,17 @@ impl Default for Pace {
 
 impl Pace {
     /// The turn of a further peer.
-    pub fn turn(&self) -> Turn {
+    pub(crate) fn turn(&self) -> Turn {
         Turn(self.turns.fetch_add(1, Ordering::Relaxed) / PEERS_IN_A_ROW)
     }
 
     /// Returns the time from the first turn to `at`.
-    pub fn elapsed_at(&self, at: std::time::Instant) -> Duration {
+    pub(crate) fn elapsed_at(&self, at: std::time::Instant) -> Duration {
         at.saturating_duration_since(self.origin.into_std())
     }
 
     /// Records that a client has read the statistics of servers.
-    pub fn handle_read(&self) {
+    pub(crate) fn handle_read(&self) {
         let before = self.read_at().replace(Instant::now());
         if before.is_none_or(|at| at.elapsed() >= READ_FOR) {
             self.reading.notify_waiters();
@@ -74,13 +74,13 @@ impl Pace {
     }
 
     /// Waits for the next turn of a peer that was asked just now.
-    pub async fn next(&self, turn: Turn) {
+    pub(crate) async fn next(&self, turn: Turn) {
         let earliest = Instant::now() + self.every / 2;
         tokio::time::sleep_until(self.due(turn, self.every, earliest)).await;
     }
 
     /// Waits for the next turn of a server that was asked just now.
-    pub async fn next_of_server(&self, turn: Turn) {
+    pub(crate) async fn next_of_server(&self, turn: Turn) {
         let asked = Instant::now();
         let reading = self.reading.notified();
         tokio::pin!(reading);

@@ -25,12 +25,12 @@ const PARALLEL_MAX: usize = 64;
 pub(super) struct Offer(Mutex<Fitness>);
 
 impl Offer {
-    pub fn stands(&self) -> bool {
+    pub(crate) fn stands(&self) -> bool {
         self.fitness()
             .is_proven(now(), timers::scaled("succession", PROVEN_AFTER))
     }
 
-    pub fn withdraw(&self) {
+    pub(crate) fn withdraw(&self) {
         self.fitness().reset();
     }
 

@@ -36,7 +36,7 @@ struct LastSeen {
 impl Proof {
     /// Creates a proof without a confirmation. `password` is the dashboards' `admin_auth`, and
     /// `own` the admin address of this one.
-    pub fn new(password: &str, own: &str) -> Self {
+    pub(super) fn new(password: &str, own: &str) -> Self {
         let client = Client::new(DIAL_MAX, READ_MAX).with_password(password);
         Self {
             client: client.with_header(STANDBY_HEADER, own),
@@ -46,7 +46,7 @@ impl Proof {
 
     /// Asks the dashboard at `addr` whether it leads, and records the result. The call also
     /// reports the `failures` of this dashboard's probes, and whether it offers to lead.
-    pub async fn ask(&self, addr: &str, failures: &[Failure], offers_to_lead: bool) {
+    pub(super) async fn ask(&self, addr: &str, failures: &[Failure], offers_to_lead: bool) {
         let failures = percent_encoded(&serde_json::json!(failures).to_string());
         let mut client = self.client.with_header(FAILURES_HEADER, &failures);
         if offers_to_lead {
@@ -71,7 +71,7 @@ impl Proof {
     ///
     /// # Errors
     /// It has not confirmed that recently.
-    pub fn check(&self, addr: &str) -> Result<(), String> {
+    pub(super) fn check(&self, addr: &str) -> Result<(), String> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let said = last.leads.as_ref().filter(|(who, _)| who == addr);
         match said {

@@ -27,7 +27,7 @@ const SCAN_MAX: Duration = Duration::from_secs(3);
 const NO_KEY: &str = "codis-ha:no-such-key:2f6d1c9e";
 
 /// How the keys of a slot can go to its target.
-pub async fn way(context: &Context, slot: &SlotMapping) -> Way {
+pub(crate) async fn way(context: &Context, slot: &SlotMapping) -> Way {
     let cluster = context.state.cluster();
     let groups = [slot.group_id, slot.action.target_id];
     let masters = groups.map(|group| cluster.master(group));
@@ -127,7 +127,7 @@ async fn ask(peer: &mut Peer, method: MigrationMethod) -> Result<bool, Error> {
 ///
 /// # Errors
 /// A master does not answer, or both have keys of the slot.
-pub async fn stranded(context: &Context, slot: u16) -> Result<Option<u32>, Failure> {
+pub(crate) async fn stranded(context: &Context, slot: u16) -> Result<Option<u32>, Failure> {
     let cluster = context.state.cluster();
     let record = cluster.slot(slot)?;
     let (source, target) = (record.group_id, record.action.target_id);

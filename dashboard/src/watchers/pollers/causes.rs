@@ -21,10 +21,10 @@ const SLOWLOG_ENTRIES: usize = 16;
 const NAME_MAX: usize = 64;
 
 /// A field for the server's statistics, and its value.
-pub type Cause = (&'static str, String);
+pub(crate) type Cause = (&'static str, String);
 
 /// Returns the cause for the server at `addr`. A healthy one gets no request.
-pub async fn find(context: &Context, addr: &str, info: &Info) -> Option<Cause> {
+pub(crate) async fn find(context: &Context, addr: &str, info: &Info) -> Option<Cause> {
     info.field("master_host")?;
     let cluster = context.state.cluster();
     let (group, _) = cluster.find_server(addr)?;

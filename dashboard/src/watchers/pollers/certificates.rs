@@ -19,7 +19,7 @@ const CHECK_MAX: Duration = Duration::from_secs(3);
 const PARALLEL_MAX: usize = 16;
 
 /// Checks the certificates until the task is aborted.
-pub async fn poll(context: Arc<Context>) {
+pub(crate) async fn poll(context: Arc<Context>) {
     loop {
         let cluster = context.state.cluster();
         let mut checked = files(&context.model.admin_addr, tls::certificates());

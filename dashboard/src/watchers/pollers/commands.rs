@@ -12,7 +12,7 @@ const NEEDED: [&str; 4] = ["slaveof", "replicaof", "config", "client"];
 const OF_CODIS: &str = "slotsinfo";
 
 /// Asks a server, once in the life of its process: it reads its names when it starts.
-pub async fn ask(context: &Context, addr: &str, run_id: &str) {
+pub(crate) async fn ask(context: &Context, addr: &str, run_id: &str) {
     if context.polls.knows_commands(addr, run_id) {
         return;
     }

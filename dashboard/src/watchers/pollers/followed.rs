@@ -13,7 +13,7 @@ const IDENTIFY_EVERY: Duration = Duration::from_secs(10);
 
 /// Identifies the master of a replica that replicates an unknown address.
 #[derive(Debug, Default)]
-pub struct Followed {
+pub(crate) struct Followed {
     /// The address that was asked last, and when it is asked again.
     asked: Option<(String, Instant)>,
 }
@@ -21,13 +21,13 @@ pub struct Followed {
 impl Followed {
     /// Returns the master of a replica whose link is up. The replica has then already sent that
     /// master the password of the product.
-    pub fn master_in(info: &Fields) -> Option<String> {
+    pub(crate) fn master_in(info: &Fields) -> Option<String> {
         let is_up = info.get("master_link_status")? == "up";
         master_of(info).filter(|_| is_up)
     }
 
     /// Asks the server at `master` who it is, unless that is known.
-    pub async fn identify(&mut self, context: &Context, master: &str) {
+    pub(crate) async fn identify(&mut self, context: &Context, master: &str) {
         let is_new = |(addr, until): &(String, Instant)| addr != master || *until <= Instant::now();
         if context.polls.on_record(master).is_some() || !self.asked.as_ref().is_none_or(is_new) {
             return;

@@ -27,7 +27,7 @@ pub(super) struct KernelProbe<'a> {
 
 impl<'a> KernelProbe<'a> {
     /// Returns `None` unless the kernel accepts a connection.
-    pub async fn open(context: &'a Context, addr: &'a str) -> Option<Self> {
+    pub(super) async fn open(context: &'a Context, addr: &'a str) -> Option<Self> {
         let connected = timeout(CONNECT_MAX, codis_runtime::resolver::connect(addr)).await;
         let stream = connected.ok()?.ok()?;
         sockopt::set_tcp_keepidle(&stream, KEEPALIVE_EVERY).ok()?;
@@ -42,7 +42,7 @@ impl<'a> KernelProbe<'a> {
         })
     }
 
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         let read = self.stream.try_read(&mut [0]);
         read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
     }

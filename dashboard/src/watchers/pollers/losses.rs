@@ -15,7 +15,7 @@ use crate::watchers::sentinels::failovers;
 const EVERY: Duration = Duration::from_secs(3);
 
 /// Reads the records until the task is aborted.
-pub async fn poll(context: Arc<Context>) {
+pub(crate) async fn poll(context: Arc<Context>) {
     let mut recent: Vec<Failover> = Vec::new();
     loop {
         beat::next(EVERY).await;

@@ -17,7 +17,7 @@ use crate::term::context::Context;
 use crate::term::polls::unixtime;
 
 /// Runs until the task is aborted.
-pub async fn run(context: Arc<Context>) {
+pub(crate) async fn run(context: Arc<Context>) {
     let (context, prober, mut known) = (&*context, Prober::default(), BTreeSet::new());
     loop {
         let own = &context.model.admin_addr;

@@ -18,7 +18,7 @@ use codis_runtime::peer::{Error, Peer, diagnose};
 use codis_runtime::sentinels;
 
 /// Polls the sentinel until the task is aborted.
-pub async fn poll(context: Arc<Context>, addr: String) {
+pub(crate) async fn poll(context: Arc<Context>, addr: String) {
     let turn = context.polls.pace().turn();
     let mut connection = None;
     loop {
@@ -98,7 +98,7 @@ async fn down_peers(
 }
 
 /// What a sentinel monitors of a product, by name.
-pub async fn monitored(
+pub(crate) async fn monitored(
     peer: &mut Peer,
     product: &str,
 ) -> Result<BTreeMap<String, SentinelMonitored>, Error> {

@@ -39,7 +39,7 @@ fn name_full_disk(failure: &mut Failure, is_full: &mut bool) {
 }
 
 /// Polls the server until the task is aborted.
-pub async fn poll(context: Arc<Context>, addr: String) {
+pub(crate) async fn poll(context: Arc<Context>, addr: String) {
     let turn = context.polls.pace().turn();
     let mut connection = None;
     let mut kernel = None::<KernelProbe<'_>>;
@@ -133,7 +133,7 @@ async fn add_writers(
 
 /// Polls the servers of a group until all that answer replicate its master, or until `deadline`, so
 /// that statistics read after a promotion show its result.
-pub async fn settle(context: &Context, group: u32, deadline: Instant) {
+pub(crate) async fn settle(context: &Context, group: u32, deadline: Instant) {
     loop {
         let cluster = context.state.cluster();
         let Ok(record) = cluster.group(group) else {

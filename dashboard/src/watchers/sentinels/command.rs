@@ -4,7 +4,7 @@ use codis_topom::sentinels::watchlist::Order;
 use redis::Cmd;
 
 /// Returns the command for an order, or `None` if the order needs several.
-pub fn command(order: &Order) -> Option<Cmd> {
+pub(crate) fn command(order: &Order) -> Option<Cmd> {
     let mut command = redis::cmd("SENTINEL");
     match order {
         Order::Monitor {

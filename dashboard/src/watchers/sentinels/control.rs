@@ -27,7 +27,7 @@ const GREET_MAX: Duration = Duration::from_millis(700);
 const QUIET_MAX: Duration = Duration::from_millis(300);
 
 /// Adds a sentinel that answers.
-pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Failure> {
+pub(crate) async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Failure> {
     edit::add_sentinel(&context.state.cluster(), &addr)?;
     let mut command = redis::cmd("SENTINEL");
     command.arg("FLUSHCONFIG");
@@ -115,7 +115,7 @@ async fn check_no_majority_is_silent(context: &Context, addr: &str) -> Result<()
 }
 
 /// Removes a sentinel and its monitors. With `force`, also one that cannot be reached.
-pub async fn remove(
+pub(crate) async fn remove(
     context: &Context,
     audit: Audit,
     sentinel: String,
@@ -126,7 +126,7 @@ pub async fn remove(
 }
 
 /// Those of the sentinels that do not answer at once. All are asked side by side.
-pub async fn quiet(context: &Context, sentinels: &[String]) -> BTreeSet<String> {
+pub(crate) async fn quiet(context: &Context, sentinels: &[String]) -> BTreeSet<String> {
     let asked = sentinels.iter().map(async |addr| {
         let answers = greet(context, addr, QUIET_MAX).await.is_ok();
         (!answers).then(|| addr.clone())
@@ -176,7 +176,7 @@ async fn order(
 /// Sends the monitors to every sentinel, and the list of sentinels to every proxy. A peer that
 /// hangs is named in the error and updated when it answers. A proxy that cannot serve is not waited
 /// for.
-pub async fn resync_all(context: &Arc<Context>, audit: Audit) -> Result<(), Failure> {
+pub(crate) async fn resync_all(context: &Arc<Context>, audit: Audit) -> Result<(), Failure> {
     context.state.settle_conflicts().await?;
     let flagged = context
         .state

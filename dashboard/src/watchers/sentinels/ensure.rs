@@ -28,7 +28,7 @@ use codis_runtime::sentinels;
 
 /// One sentinel and what is remembered of it.
 #[derive(Debug)]
-pub struct SentinelSync {
+pub(crate) struct SentinelSync {
     addr: String,
     list: Watchlist,
     /// The removed sentinels in numbers, separated by commas.
@@ -37,7 +37,7 @@ pub struct SentinelSync {
 
 impl SentinelSync {
     /// A sentinel of which nothing is known yet.
-    pub fn new(addr: &str) -> Self {
+    pub(super) fn new(addr: &str) -> Self {
         Self {
             addr: addr.to_owned(),
             list: Watchlist::default(),
@@ -61,12 +61,12 @@ impl SentinelSync {
     }
 
     /// Returns true if this is the process that was last configured.
-    pub fn is_process(&self, run_id: &str) -> bool {
+    pub(crate) fn is_process(&self, run_id: &str) -> bool {
         self.list.is_process(run_id)
     }
 
     /// Returns the differences, based on a poll of the sentinel.
-    pub fn compare(
+    pub(crate) fn compare(
         &mut self,
         now: Time,
         wanted: &[Wanted],
@@ -84,7 +84,7 @@ impl SentinelSync {
 
     /// Reads the sentinel's monitors and corrects what differs from `cluster`. With `at_once`, a
     /// wrong master is replaced without waiting for the sentinel's peers.
-    pub async fn ensure(
+    pub(super) async fn ensure(
         &mut self,
         context: &Context,
         audit: &Audit,
@@ -176,7 +176,7 @@ impl SentinelSync {
     }
 
     /// Reports to the dashboard's machine whether the sentinel can fence slot tables.
-    pub async fn report_leasing(&self, context: &Context, seen: &BTreeMap<String, Fields>) {
+    pub(crate) async fn report_leasing(&self, context: &Context, seen: &BTreeMap<String, Fields>) {
         let (leasing, floor) = Leasing::of(seen);
         let input = Input::Leasing {
             sentinel: self.addr.clone(),
@@ -261,7 +261,7 @@ async fn store_stamp(
 }
 
 /// Makes one sentinel forget the product.
-pub async fn forget(context: &Context, audit: &Audit, addr: &str) -> Result<(), Error> {
+pub(crate) async fn forget(context: &Context, audit: &Audit, addr: &str) -> Result<(), Error> {
     let settings = &context.settings;
     let mut peer = connect(addr, settings).await?;
     let seen = monitors(settings, &mut peer).await?;

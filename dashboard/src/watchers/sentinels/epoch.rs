@@ -26,7 +26,7 @@ const NOBODY: &str = "0000000000000000000000000000000000000000";
 ///
 /// # Errors
 /// It refused, or did not answer.
-pub async fn raise(
+pub(crate) async fn raise(
     context: &Context,
     audit: &Audit,
     peer: &mut Peer,

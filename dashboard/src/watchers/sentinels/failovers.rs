@@ -18,7 +18,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(600);
 
 /// Reads them from all sentinels at once. One that does not answer, and a stock sentinel, which has
 /// no such records, are left out.
-pub async fn failovers(context: &Context) -> Vec<Failover> {
+pub(crate) async fn failovers(context: &Context) -> Vec<Failover> {
     let sentinels = context.state.cluster().sentinel().servers.clone();
     let read = sentinels.into_iter().map(async |addr| {
         let records = timeout(ANSWER_MAX, history(context, &addr)).await.ok()?;

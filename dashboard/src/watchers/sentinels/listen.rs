@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use crate::term::context::Context;
 
 /// Hands over what the sentinels on record say, in the order in which they say it.
-pub async fn listen_all(context: Arc<Context>) {
+pub(crate) async fn listen_all(context: Arc<Context>) {
     let (said, mut sayings) = mpsc::channel(SAID_MAX);
     let mut views = context.state.subscribe();
     let login = context.settings.sentinel_login();

@@ -25,14 +25,14 @@ const RESOLVE_EVERY: Duration = Duration::from_secs(30);
 
 /// What is remembered of each sentinel between two calls.
 #[derive(Debug, Default)]
-pub struct Reconciler(Mutex<BTreeMap<String, Known>>);
+pub(crate) struct Reconciler(Mutex<BTreeMap<String, Known>>);
 
 impl Reconciler {
     /// Compares a sentinel with the newest records, and corrects it.
     ///
     /// # Errors
     /// The sentinel refused a command.
-    pub async fn reconcile(
+    pub(crate) async fn reconcile(
         &self,
         context: &Context,
         audit: &Audit,

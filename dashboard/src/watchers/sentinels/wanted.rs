@@ -17,12 +17,12 @@ use crate::peers::addresses::{address_for, is_loopback};
 use crate::term::context::Context;
 
 /// Returns true unless a sentinel is known to refuse the names of a roster.
-pub fn accept_names(context: &Context) -> bool {
+pub(crate) fn accept_names(context: &Context) -> bool {
     !context.polls.has_sentinel_without(ROSTER)
 }
 
 /// Returns the groups as each sentinel should monitor them.
-pub async fn wanted(context: &Context, cluster: &Cluster) -> Result<Vec<Wanted>, Error> {
+pub(crate) async fn wanted(context: &Context, cluster: &Cluster) -> Result<Vec<Wanted>, Error> {
     let groups = cluster.groups().filter(|group| !group.servers.is_empty());
     let all = join_all(groups.map(|group| of_group(context, cluster, group))).await;
     all.into_iter().collect()
@@ -120,7 +120,7 @@ pub(super) async fn removed_sentinels(cluster: &Cluster) -> String {
 
 /// Adds what polls have shown: whether servers sync each write, and the other addresses by which
 /// the sentinels may know the masters.
-pub fn add_polled(context: &Context, cluster: &Cluster, wanted: &mut [Wanted]) {
+pub(crate) fn add_polled(context: &Context, cluster: &Cluster, wanted: &mut [Wanted]) {
     let masters = cluster.groups().filter(|group| !group.servers.is_empty());
     let sentinels = &cluster.sentinel().servers;
     for (one, group) in wanted.iter_mut().zip(masters) {

@@ -5,13 +5,13 @@ use codis_core::api::Stats;
 use super::stage::{CrashRun, KEPT};
 use super::{Operation, Plan};
 
-pub async fn assign(plan: Plan) {
+pub(super) async fn assign(plan: Plan) {
     let mut stage = CrashRun::new(plan, "").await;
     stage.at_each_write("assign slots", Assign).await;
 }
 
 /// The replica of group 1 has all that its master has.
-pub async fn in_step(stage: &CrashRun) {
+pub(super) async fn in_step(stage: &CrashRun) {
     stage
         .until("the replica is in step", async || {
             let (mut up, mut offsets) = (0, Vec::new());

@@ -13,11 +13,11 @@ use super::stage::CrashRun;
 use codis_bed::product::{Redis, call, redis_call};
 
 /// Slots below this one always have an owner.
-pub const SERVED: u16 = 70;
+pub(super) const SERVED: u16 = 70;
 
 /// The highest of each number that must not fall, by what it is of.
 #[derive(Default)]
-pub struct Heights(BTreeMap<String, u64>);
+pub(super) struct Heights(BTreeMap<String, u64>);
 
 impl Heights {
     fn see(&mut self, of: String, height: u64, at: &str) {
@@ -32,7 +32,7 @@ impl Heights {
 
 impl CrashRun {
     /// Checks all invariants. No operation may be in progress.
-    pub async fn check(&mut self) {
+    pub(super) async fn check(&mut self) {
         let stats = self.now().await;
         self.one_owner_a_slot(&stats);
         self.nothing_is_left().await;
@@ -102,7 +102,7 @@ impl CrashRun {
 
     /// Whether the leader has in memory what is in the store, and no edit waits there to be carried
     /// out. One whose answer was lost does not know for a moment.
-    pub async fn tells_what_is_stored(&self, stats: &Stats) -> bool {
+    pub(super) async fn tells_what_is_stored(&self, stats: &Stats) -> bool {
         let product = &self.bed.product;
         let groups: Vec<Group> = self.all(&paths::groups(product)).await;
         let proxies: Vec<codis_core::model::Proxy> = self.all(&paths::proxies(product)).await;
@@ -180,7 +180,7 @@ impl CrashRun {
     }
 
     /// Where a sentinel should see the master of each group.
-    pub fn watched(&self, stats: &Stats, sentinel: &Redis) -> Fields {
+    pub(super) fn watched(&self, stats: &Stats, sentinel: &Redis) -> Fields {
         let on_record = stats.sentinels.model.servers.contains(&sentinel.addr);
         let groups = stats.group.models.iter();
         let groups = groups.filter(|group| on_record && !group.servers.is_empty());
@@ -271,14 +271,14 @@ async fn follows(addr: &str, master: Option<&str>) -> bool {
     }
 }
 
-pub type Fields = BTreeMap<String, String>;
+pub(super) type Fields = BTreeMap<String, String>;
 
-pub fn monitors(told: redis::Value) -> Vec<Fields> {
+pub(super) fn monitors(told: redis::Value) -> Vec<Fields> {
     redis::from_redis_value(told).unwrap()
 }
 
 /// Where each monitor has its master.
-pub fn masters(told: redis::Value) -> Fields {
+pub(super) fn masters(told: redis::Value) -> Fields {
     let place = |fields: Fields| {
         let addr = format!("{}:{}", fields["ip"], fields["port"]);
         (fields["name"].clone(), addr)

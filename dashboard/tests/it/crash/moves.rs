@@ -53,7 +53,7 @@ fn owner(stats: &Stats) -> u32 {
     stats.slots[usize::from(SLOT)].group_id
 }
 
-pub async fn one_slot(plan: Plan) {
+pub(super) async fn one_slot(plan: Plan) {
     let mut stage = CrashRun::new(plan, "").await;
     let sites = sites(&mut stage).await;
     fill(&mut stage, SLOT, 5, &sites[0]);

@@ -18,7 +18,7 @@ async fn watched(stage: &mut CrashRun) {
     stage.sentinels = stage.bed.sentinels(&binary, &stage.leader, 1).await;
 }
 
-pub async fn come_and_go(plan: Plan) {
+pub(super) async fn come_and_go(plan: Plan) {
     let mut stage = CrashRun::new(plan, "").await;
     watched(&mut stage).await;
     let spare = stage.bed.sentinel(&neighbour("codis-sentinel")).await;
@@ -92,7 +92,7 @@ impl Operation for Resync {
     }
 }
 
-pub async fn promote(plan: Plan) {
+pub(super) async fn promote(plan: Plan) {
     let mut stage = CrashRun::new(plan, "").await;
     watched(&mut stage).await;
     stage.at_each_write("promote by sentinels", Promote).await;
@@ -100,7 +100,7 @@ pub async fn promote(plan: Plan) {
 
 /// Stock sentinels choose the replica themselves, so the chosen one first gets the best priority.
 /// Any later leader restores the priorities of the other replicas.
-pub async fn promote_by_stock(plan: Plan) {
+pub(super) async fn promote_by_stock(plan: Plan) {
     let point = plan.points[0];
     let mut stage = CrashRun::new(plan, "").await;
     in_step(&stage).await;

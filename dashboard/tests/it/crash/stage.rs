@@ -21,16 +21,16 @@ use codis_bed::product::{Answer, Bed, Dashboard, Proxy, Redis, call, free_port};
 use codis_bed::stores::Store;
 
 /// The lease of leaders.
-pub const LEASE: Duration = Duration::from_secs(3);
+pub(super) const LEASE: Duration = Duration::from_secs(3);
 /// What taking over may take besides: a second by design, and what a machine adds on which many of
 /// these run at once. `leadership` measures it on its own.
 const MARGIN: Duration = Duration::from_secs(100);
 /// Slots below this one change hands with no regard to their keys.
-pub const KEPT: u16 = 100;
+pub(super) const KEPT: u16 = 100;
 
 /// Where records are.
 #[derive(Clone)]
-pub struct Ground {
+pub(super) struct Ground {
     pub name: &'static str,
     addr: String,
     /// Kept, so that it serves.
@@ -39,7 +39,7 @@ pub struct Ground {
 
 impl Ground {
     /// Another directory for each stage.
-    pub fn directory() -> Self {
+    pub(super) fn directory() -> Self {
         Self {
             name: "filesystem",
             addr: String::new(),
@@ -47,7 +47,7 @@ impl Ground {
         }
     }
 
-    pub fn server(store: &Arc<Store>) -> Self {
+    pub(super) fn server(store: &Arc<Store>) -> Self {
         Self {
             name: store.name(),
             addr: store.addr(),
@@ -57,7 +57,7 @@ impl Ground {
 }
 
 /// A leader with two groups, of two servers and of one, and a proxy.
-pub struct CrashRun {
+pub(super) struct CrashRun {
     pub plan: Plan,
     /// Where the records are.
     addr: String,
@@ -80,7 +80,7 @@ pub struct CrashRun {
 }
 
 impl CrashRun {
-    pub async fn new(plan: Plan, settings: &str) -> Self {
+    pub(super) async fn new(plan: Plan, settings: &str) -> Self {
         static STAGES: AtomicU32 = AtomicU32::new(1);
         let mut bed = Bed::with_settings(settings);
         bed.product = format!("crash{}", STAGES.fetch_add(1, Ordering::Relaxed));
@@ -134,7 +134,7 @@ impl CrashRun {
     }
 
     /// Makes a call, and returns its status if there is a response.
-    pub async fn ask(&self, path: &str, body: &str) -> Option<u16> {
+    pub(super) async fn ask(&self, path: &str, body: &str) -> Option<u16> {
         let answer = self.call(path, body).await;
         answer.map(|(status, _)| status)
     }
@@ -148,7 +148,7 @@ impl CrashRun {
 
     /// Returns the statistics of the dashboard that leads, if any. On a busy machine the leader may
     /// lose its lock for a moment, and then marks its responses as stale.
-    pub async fn stats(&self) -> Option<Stats> {
+    pub(super) async fn stats(&self) -> Option<Stats> {
         for board in [Some(&self.leader), self.standby.as_ref()] {
             let answer = call(&board?.addr, "GET", "/topom/stats", "").await;
             let is_led = |answer: &Answer| {
@@ -165,7 +165,7 @@ impl CrashRun {
 
     /// Waits for the leader's statistics. If the leader has already hit its fault point, returns
     /// the last ones that it sent.
-    pub async fn now(&self) -> Stats {
+    pub(super) async fn now(&self) -> Stats {
         let told = RefCell::new(None);
         self.until("the leader answers", async || {
             let stats = self.stats().await;
@@ -178,23 +178,23 @@ impl CrashRun {
     }
 
     /// The servers of a group in order.
-    pub async fn order(&self, group: u32) -> Vec<String> {
+    pub(super) async fn order(&self, group: u32) -> Vec<String> {
         let stats = self.now().await;
         let servers = self.group(&stats, group).unwrap().servers.iter();
         servers.map(|server| server.addr.clone()).collect()
     }
 
     /// Whether the one whose fault is armed does not lead any more, and lives.
-    pub async fn has_lost_the_lead(&self) -> bool {
+    pub(super) async fn has_lost_the_lead(&self) -> bool {
         self.standby.is_some() && !self.is_hit() && !leads(&self.leader).await
     }
 
-    pub fn group<'a>(&self, stats: &'a Stats, id: u32) -> Option<&'a Group> {
+    pub(super) fn group<'a>(&self, stats: &'a Stats, id: u32) -> Option<&'a Group> {
         stats.group.models.iter().find(|group| group.id == id)
     }
 
     /// Waits, and says what was tried when it takes too long.
-    pub async fn until(&self, what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    pub(super) async fn until(&self, what: &str, mut condition: impl AsyncFnMut() -> bool) {
         let begun = Instant::now();
         while !condition().await {
             let (at, name) = (&self.at, self.plan.ground.name);
@@ -207,7 +207,7 @@ impl CrashRun {
     }
 
     /// Waits until no operation is in progress, also according to the store, and `also` holds.
-    pub async fn until_quiet(&self, what: &str, also: impl AsyncFn(&Stats) -> bool) {
+    pub(super) async fn until_quiet(&self, what: &str, also: impl AsyncFn(&Stats) -> bool) {
         self.until(what, async || match self.stats().await {
             Some(stats) => self.is_at_rest(&stats).await && also(&stats).await,
             None => false,
@@ -217,7 +217,7 @@ impl CrashRun {
 
     /// The same while something is armed, which a write of the leader's own may meet: then it is
     /// for the next one to finish.
-    pub async fn until_quiet_or_hit(&self, what: &str) {
+    pub(super) async fn until_quiet_or_hit(&self, what: &str) {
         self.until(what, async || {
             self.is_hit()
                 || match self.stats().await {
@@ -233,7 +233,7 @@ impl CrashRun {
     }
 
     /// Makes a call that must succeed, with nothing armed.
-    pub async fn put(&self, path: &str) {
+    pub(super) async fn put(&self, path: &str) {
         self.until_led().await;
         let answer = self.call(path, "").await;
         let is_done = matches!(answer, Some((200, _)));
@@ -246,7 +246,7 @@ impl CrashRun {
     }
 
     /// Registers a proxy. One that is slow to take its slots is given them later.
-    pub async fn create_proxy(&self, addr: &str) {
+    pub(super) async fn create_proxy(&self, addr: &str) {
         self.ask(&format!("proxy/create/X/{addr}"), "").await;
         self.until_quiet("the proxy is known", async |stats| {
             let mut models = stats.proxy.models.iter();
@@ -256,20 +256,24 @@ impl CrashRun {
     }
 
     /// Assigns these slots to a group without moving their keys.
-    pub async fn assign(&self, slots: std::ops::RangeInclusive<u16>, group: u32) -> Option<u16> {
+    pub(super) async fn assign(
+        &self,
+        slots: std::ops::RangeInclusive<u16>,
+        group: u32,
+    ) -> Option<u16> {
         let slots = slots.map(|id| serde_json::json!({ "id": id, "group_id": group }));
         let body = serde_json::Value::Array(slots.collect()).to_string();
         self.ask("slots/assign/X", &body).await
     }
 
     /// The same, and all proxies must confirm it.
-    pub async fn give(&self, slots: std::ops::RangeInclusive<u16>, group: u32) {
+    pub(super) async fn give(&self, slots: std::ops::RangeInclusive<u16>, group: u32) {
         self.until_led().await;
         assert_eq!(self.assign(slots, group).await, Some(200), "{}", self.at);
     }
 
     /// Has something go wrong at the `count`th passing of `point` by the leader.
-    pub fn arm(&self, point: &str, count: u32) {
+    pub(super) fn arm(&self, point: &str, count: u32) {
         let _ = fs::remove_file(self.due());
         // In one step: the dashboard may be about to look.
         let file = self.bed.fault(self.leader.port);
@@ -278,7 +282,7 @@ impl CrashRun {
         fs::rename(fresh, file).unwrap();
     }
 
-    pub fn disarm(&self) {
+    pub(super) fn disarm(&self) {
         let _ = fs::remove_file(self.bed.fault(self.leader.port));
     }
 
@@ -288,12 +292,12 @@ impl CrashRun {
     }
 
     /// Whether what was armed has happened.
-    pub fn is_hit(&self) -> bool {
+    pub(super) fn is_hit(&self) -> bool {
         self.due().exists()
     }
 
     /// Waits until the leader has died and its successor leads, without any command.
-    pub async fn succeed(&mut self) {
+    pub(super) async fn succeed(&mut self) {
         self.leader.process.ended().await;
         let died = Instant::now();
         match self.plan.heir {
@@ -316,17 +320,17 @@ impl CrashRun {
     }
 
     /// The name and the address of the coordinator.
-    pub fn place(&self) -> (&'static str, &str) {
+    pub(super) fn place(&self) -> (&'static str, &str) {
         (self.plan.ground.name, &self.addr)
     }
 
     /// Another dashboard of the product.
-    pub fn start_dashboard(&self) -> Dashboard {
+    pub(super) fn start_dashboard(&self) -> Dashboard {
         start_dashboard(&self.bed, self.plan.ground.name, &self.addr)
     }
 
     /// A busy machine may let a lease run out; then the other one leads, which is as good.
-    pub async fn follow_the_lead(&mut self) {
+    pub(super) async fn follow_the_lead(&mut self) {
         if leads(&self.leader).await || self.standby.is_none() {
             return;
         }

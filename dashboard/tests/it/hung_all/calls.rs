@@ -28,7 +28,7 @@ enum End {
 }
 
 /// Calls to one dashboard.
-pub struct Calls<'a> {
+pub(super) struct Calls<'a> {
     world: &'a HungPeers,
     routes: Vec<Route>,
     called: BTreeSet<(&'static str, String)>,
@@ -37,7 +37,7 @@ pub struct Calls<'a> {
 }
 
 impl<'a> Calls<'a> {
-    pub fn new(world: &'a HungPeers) -> Self {
+    pub(super) fn new(world: &'a HungPeers) -> Self {
         Self {
             world,
             routes: routes(),
@@ -49,13 +49,13 @@ impl<'a> Calls<'a> {
 
     /// Makes all calls, in an order in which they can be repeated. Those that wait for the proxies
     /// may name the hung one.
-    pub async fn all_may_fail_for_the_proxy(&mut self) {
+    pub(super) async fn all_may_fail_for_the_proxy(&mut self) {
         self.proxy_blocks = true;
         self.all().await;
     }
 
     /// All calls; nothing waits for the proxy that hangs.
-    pub async fn all_succeed(&mut self) {
+    pub(super) async fn all_succeed(&mut self) {
         self.proxy_blocks = false;
         self.all().await;
     }
@@ -275,7 +275,7 @@ impl<'a> Calls<'a> {
     }
 
     /// A promotion through the sentinels, of which one hangs.
-    pub async fn promotion_through_sentinels(&mut self) {
+    pub(super) async fn promotion_through_sentinels(&mut self) {
         self.limit = MUCH_MAX;
         self.world.sentinels_are_ready(2).await;
         let candidate = self.world.board.order(2).await.remove(1);
@@ -286,7 +286,7 @@ impl<'a> Calls<'a> {
 
     /// Makes the final calls. A sentinel that was added and removed still counts towards the
     /// others' majority for a while, so no promotion follows.
-    pub async fn last(&mut self) {
+    pub(super) async fn last(&mut self) {
         self.limit = MUCH_MAX;
         let id = self.world.board.finding("proxy-down").await.id;
         for call in ["findings/ack", "findings/unack"] {
@@ -326,7 +326,7 @@ impl<'a> Calls<'a> {
     }
 
     /// A route that is new must be timed, too.
-    pub fn assert_that_no_route_is_missing(&self) {
+    pub(super) fn assert_that_no_route_is_missing(&self) {
         let is_called = |route: &&Route| {
             let matches = |(method, path): &(&str, String)| {
                 *method == route.method && is_path_of(path, &route.path)

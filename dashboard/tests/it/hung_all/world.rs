@@ -10,11 +10,11 @@ use codis_bed::product::{Bed, Hang, Product, Proxy, Redis, Remote, call, neighbo
 use codis_bed::relay::Relay;
 
 /// Some slots of group 2.
-pub const HELD: [u16; 3] = [200, 250, 299];
+pub(super) const HELD: [u16; 3] = [200, 250, 299];
 
 /// Groups 1 and 2 have a master and a replica each, group 3 the server that hangs; 4 and 5 have one
 /// server each that knows its slots.
-pub struct HungPeers {
+pub(super) struct HungPeers {
     pub server: Remote,
     pub spare: Vec<Redis>,
     pub good_token: String,
@@ -69,7 +69,7 @@ impl DerefMut for HungPeers {
 }
 
 impl HungPeers {
-    pub async fn new() -> Self {
+    pub(super) async fn new() -> Self {
         // The lock must be renewed during the test, and outlast a stall of a busy machine.
         let bed = Bed::with_settings("leader_lease = \"8s\"\n");
         let server = behind_a_relay(bed.redis_with("maxmemory 100mb").await).await;
@@ -114,7 +114,7 @@ impl HungPeers {
     }
 
     /// Adds three sentinels of ours, of which the last one will hang.
-    pub async fn add_sentinels(&mut self) {
+    pub(super) async fn add_sentinels(&mut self) {
         let binary = neighbour("codis-sentinel");
         for _ in 0..2 {
             let sentinel = self.bed.sentinel(&binary).await;
@@ -130,7 +130,7 @@ impl HungPeers {
     }
 
     /// Waits until `count` sentinels know each other and the replicas, and are in sync.
-    pub async fn sentinels_are_ready(&self, count: usize) {
+    pub(super) async fn sentinels_are_ready(&self, count: usize) {
         let has = |fields: &MasterFields, name: &str, value: &str| {
             fields.get(name).is_some_and(|held| held == value)
         };
@@ -157,7 +157,7 @@ impl HungPeers {
     }
 
     /// Makes them all hang.
-    pub async fn hang(&self, how: Hang) {
+    pub(super) async fn hang(&self, how: Hang) {
         self.server.hang(how).await;
         self.bad.hang(how).await;
         if let Some(sentinel) = &self.sentinel {
@@ -165,26 +165,26 @@ impl HungPeers {
         }
     }
 
-    pub async fn go_on(&self) {
+    pub(super) async fn go_on(&self) {
         self.server.go_on().await;
         self.bad.go_on().await;
     }
 
     /// As statistics name those that hang.
-    pub fn hung(&self) -> Vec<&str> {
+    pub(super) fn hung(&self) -> Vec<&str> {
         let sentinel = self.sentinel.as_ref().map(Remote::addr);
         let hung = [self.server.addr(), &self.bad_token];
         hung.into_iter().chain(sentinel).collect()
     }
 
-    pub async fn term(&self) -> u64 {
+    pub(super) async fn term(&self) -> u64 {
         let who = self.board.get("/topom/leader").await;
         assert!(who["lease_left_ms"].as_u64().unwrap() > 0, "{who}");
         who["term"].as_u64().unwrap()
     }
 
     /// The slots as the proxy that is well has them.
-    pub async fn held_by_good(&self) -> Vec<Slot> {
+    pub(super) async fn held_by_good(&self) -> Vec<Slot> {
         let answer = call(&self.proxies[0].admin, "GET", "/proxy/slots", "")
             .await
             .unwrap();
@@ -192,7 +192,7 @@ impl HungPeers {
     }
 
     /// Waits until the peers that hung have caught up.
-    pub async fn all_in_step(&self) {
+    pub(super) async fn all_in_step(&self) {
         let wanted = self.board.get("/topom/slots").await;
         until("the proxy that hung holds what is wanted", async || {
             let held = call(self.bad.addr(), "GET", "/proxy/slots", "")
@@ -215,7 +215,7 @@ impl HungPeers {
     }
 
     /// Checks that a dashboard that is shutting down waits for no hung peer.
-    pub async fn process_ends(&mut self) {
+    pub(super) async fn process_ends(&mut self) {
         let took = std::time::Instant::now();
         assert!(self.board.process.ended().await.success());
         let took = took.elapsed();

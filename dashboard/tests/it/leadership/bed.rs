@@ -8,30 +8,30 @@ use codis_core::records::LeaderRecord;
 use codis_core::{json, paths};
 
 use codis_bed::product::{Bed, Dashboard, PRODUCT, call, free_port, until};
-pub use codis_bed::product::{leads, until_leads, who};
+pub(crate) use codis_bed::product::{leads, until_leads, who};
 use codis_bed::stores::{Kind, Store};
 
 /// The lease of the tests: the longest that the test servers of ZooKeeper grant, so that a machine
 /// that is busy seldom lets one run out. Takeovers are measured against it.
-pub const LEASE: Duration = Duration::from_secs(5);
+pub(super) const LEASE: Duration = Duration::from_secs(5);
 
 /// A coordinator, and dashboards on it.
-pub struct Boards {
+pub(crate) struct Boards {
     pub bed: Bed,
     server: Option<Store>,
 }
 
 impl Boards {
-    pub fn on_directory() -> Self {
+    pub(crate) fn on_directory() -> Self {
         Self::with_settings(None, "")
     }
 
-    pub fn on(kind: Kind) -> Self {
+    pub(crate) fn on(kind: Kind) -> Self {
         Self::with_settings(Some(kind), "")
     }
 
     /// On a directory or a server, with lines for the file of each dashboard.
-    pub fn with_settings(kind: Option<Kind>, settings: &str) -> Self {
+    pub(crate) fn with_settings(kind: Option<Kind>, settings: &str) -> Self {
         Self {
             bed: Bed::with_settings(settings),
             server: kind.map(Store::start),
@@ -39,19 +39,19 @@ impl Boards {
     }
 
     /// What must outlive the dashboards that it started.
-    pub fn into_parts(self) -> (Bed, Option<Store>) {
+    pub(crate) fn into_parts(self) -> (Bed, Option<Store>) {
         (self.bed, self.server)
     }
 
     /// The server that has the records.
-    pub fn server(&mut self) -> &mut Store {
+    pub(crate) fn server(&mut self) -> &mut Store {
         self.server
             .as_mut()
             .expect("the records are in a directory")
     }
 
     /// The kind of coordinator, and where it is.
-    pub fn place(&self) -> (&'static str, String) {
+    pub(crate) fn place(&self) -> (&'static str, String) {
         match &self.server {
             Some(server) => (server.name(), server.addr()),
             None => ("filesystem", self.bed.path("store").display().to_string()),
@@ -59,17 +59,17 @@ impl Boards {
     }
 
     /// A dashboard process, which leads or stands by.
-    pub fn start(&self) -> Dashboard {
+    pub(crate) fn start(&self) -> Dashboard {
         self.start_at(free_port(), &[])
     }
 
-    pub fn start_at(&self, port: u16, flags: &[&str]) -> Dashboard {
+    pub(crate) fn start_at(&self, port: u16, flags: &[&str]) -> Dashboard {
         let (_, addr) = self.place();
         self.start_on(&addr, port, flags)
     }
 
     /// A dashboard that has another way to the records.
-    pub fn start_on(&self, addr: &str, port: u16, flags: &[&str]) -> Dashboard {
+    pub(crate) fn start_on(&self, addr: &str, port: u16, flags: &[&str]) -> Dashboard {
         let (name, _) = self.place();
         let text = format!(
             "coordinator_name = \"{name}\"\ncoordinator_addr = \"{addr}\"\n\
@@ -80,20 +80,20 @@ impl Boards {
     }
 
     /// The records as a program sees them that is no dashboard.
-    pub async fn records(&self) -> Shared {
+    pub(crate) async fn records(&self) -> Shared {
         let (name, addr) = self.place();
         codis_coordinator::open(name, &addr, "").await.unwrap()
     }
 
     /// The record of the last leader.
-    pub async fn last_leader(&self) -> LeaderRecord {
+    pub(crate) async fn last_leader(&self) -> LeaderRecord {
         let path = paths::ha_leader(PRODUCT);
         let text = self.records().await.read(&path).await.unwrap();
         json::decode(&text.unwrap()).unwrap()
     }
 
     /// Every record but those that say who leads.
-    pub async fn fingerprint(&self) -> Vec<(String, Vec<u8>)> {
+    pub(crate) async fn fingerprint(&self) -> Vec<(String, Vec<u8>)> {
         let records = self.records().await;
         let mut all = Vec::new();
         for dir in [
@@ -110,7 +110,7 @@ impl Boards {
 }
 
 /// Waits until this one stands by and knows who leads.
-pub async fn until_stands_by(board: &Dashboard, leader: &Dashboard) {
+pub(super) async fn until_stands_by(board: &Dashboard, leader: &Dashboard) {
     until("this one stands by and knows the leader", async || {
         who(board)
             .await
@@ -120,7 +120,7 @@ pub async fn until_stands_by(board: &Dashboard, leader: &Dashboard) {
 }
 
 /// A leader and a standby.
-pub async fn pair(boards: &Boards) -> (Dashboard, Dashboard) {
+pub(crate) async fn pair(boards: &Boards) -> (Dashboard, Dashboard) {
     let leader = boards.start();
     until_leads(&leader).await;
     let standby = boards.start();
@@ -129,21 +129,21 @@ pub async fn pair(boards: &Boards) -> (Dashboard, Dashboard) {
 }
 
 /// The same, on a coordinator of their own in a directory.
-pub async fn pair_on_directory() -> (Boards, Dashboard, Dashboard) {
+pub(crate) async fn pair_on_directory() -> (Boards, Dashboard, Dashboard) {
     let boards = Boards::on_directory();
     let (leader, standby) = pair(&boards).await;
     (boards, leader, standby)
 }
 
 /// Creates groups, and records which calls were acknowledged and which were refused.
-pub struct Writer {
+pub(super) struct Writer {
     pub acknowledged: Vec<u32>,
     pub next: u32,
     pub refused: Vec<String>,
 }
 
 impl Writer {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             acknowledged: Vec::new(),
             next: 1,
@@ -152,7 +152,7 @@ impl Writer {
     }
 
     /// One call. An answer that is an error leaves the group's fate open: it is not used again.
-    pub async fn write(&mut self, board: &Dashboard) -> bool {
+    pub(super) async fn write(&mut self, board: &Dashboard) -> bool {
         let id = self.next;
         self.next += 1;
         let xauth = codis_core::xauth::dashboard(PRODUCT);
@@ -173,7 +173,7 @@ impl Writer {
 
     /// Calls throughout a change of leader, as a client does, until a call is acknowledged. Each
     /// call creates another group, and [`Writer::check`] covers all of them. Returns the time.
-    pub async fn until_acknowledged(&mut self, board: &Dashboard) -> Duration {
+    pub(super) async fn until_acknowledged(&mut self, board: &Dashboard) -> Duration {
         let begun = Instant::now();
         until("a call is carried out", async || self.write(board).await).await;
         begun.elapsed()
@@ -181,7 +181,7 @@ impl Writer {
 
     /// Asserts that no acknowledged group is lost. It reads from the leader, because a standby's
     /// own records may be older.
-    pub async fn check(&self, board: &Dashboard) {
+    pub(super) async fn check(&self, board: &Dashboard) {
         let answer = board.read_fresh("/topom/stats").await;
         let stats = Stats::decode(answer.body.as_bytes()).unwrap();
         let groups = stats.group.models;

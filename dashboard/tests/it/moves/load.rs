@@ -22,10 +22,10 @@ const OPTIONS: Options = Options {
 };
 
 /// One client of each proxy in each database.
-pub struct Load(Workload);
+pub(super) struct Load(Workload);
 
 impl Load {
-    pub fn start(proxies: Vec<String>, keys: Vec<String>, databases: u32) -> Self {
+    pub(super) fn start(proxies: Vec<String>, keys: Vec<String>, databases: u32) -> Self {
         // Successive requests go to different slots.
         let order = (1..=keys.len()).map(|n| keys[n * 7 % keys.len()].clone());
         let keys: Vec<String> = order.collect();
@@ -35,19 +35,19 @@ impl Load {
     }
 
     /// Waits until the clients have written for a while.
-    pub fn warm_up(&self) {
+    pub(super) fn warm_up(&self) {
         self.go_on();
     }
 
     /// Waits for some more acknowledged increments.
-    pub fn go_on(&self) {
+    pub(super) fn go_on(&self) {
         let acknowledged = || self.0.counts().iter().sum::<u64>();
         let goal = acknowledged() + SOME;
         wait_for("clients are answered", || acknowledged() >= goal);
     }
 
     /// Stops the clients. `may_fail` allows error replies, but never a lost connection.
-    pub fn stop(self, may_fail: bool) -> Ledger {
+    pub(super) fn stop(self, may_fail: bool) -> Ledger {
         let history = self.0.stop().unwrap();
         let errors = history.ops().filter_map(|(_, op)| op.error());
         let errors = errors.filter(|text| !may_fail || text.starts_with(CONNECTION_FAILED));
@@ -58,7 +58,7 @@ impl Load {
 }
 
 /// Keys of each slot of a range.
-pub fn keys_of(slots: Range<u16>, count: usize) -> Vec<String> {
+pub(super) fn keys_of(slots: Range<u16>, count: usize) -> Vec<String> {
     let mut found: BTreeMap<u16, Vec<String>> = BTreeMap::new();
     for n in 0.. {
         let key = format!("counter:{n}");

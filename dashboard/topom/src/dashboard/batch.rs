@@ -20,7 +20,7 @@ use crate::records::stamp;
 use crate::{Change, Cluster, Refusal, edit};
 
 /// A change that is asked for.
-pub struct Asked {
+pub(super) struct Asked {
     pub caller: Caller,
     pub audit: Audit,
     pub decide: Decide,
@@ -28,7 +28,7 @@ pub struct Asked {
 
 /// What was decided, and what the records become by it.
 #[derive(Debug)]
-pub struct Batch {
+pub(crate) struct Batch {
     before: View,
     cluster: Arc<Cluster>,
     changes: Vec<Change>,
@@ -53,7 +53,7 @@ struct Decided {
 
 impl Batch {
     /// No decision yet, over the records as they are stored.
-    pub fn over(now: Time, before: View) -> Self {
+    pub(super) fn over(now: Time, before: View) -> Self {
         Self {
             cluster: before.cluster.clone(),
             before,
@@ -64,13 +64,13 @@ impl Batch {
     }
 
     /// How many changes there are. Those of the slot actions are one write, and count once.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         let is_of_actions = |it: &&Change| matches!(it, Change::PutSlotActions(_));
         self.changes.len() - self.changes.iter().filter(is_of_actions).skip(1).count()
     }
 
     /// Returns true if no caller waits for a commit.
-    pub const fn is_empty(&self) -> bool {
+    pub(super) const fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
@@ -81,13 +81,13 @@ impl Batch {
     }
 
     /// What is to be stored.
-    pub fn changes(&self) -> &[Change] {
+    pub(super) fn changes(&self) -> &[Change] {
         &self.changes
     }
 
     /// Adds a decision, which sees the changes of the earlier ones. Returns its result if it need
     /// not wait for the commit.
-    pub fn add(&mut self, asked: Asked) -> Option<Ended> {
+    pub(super) fn add(&mut self, asked: Asked) -> Option<Ended> {
         let Asked {
             caller,
             audit,
@@ -118,7 +118,7 @@ impl Batch {
     }
 
     /// Adds the records that are derived from the decisions. No decision may follow.
-    pub fn close(&mut self, new_id: Option<ProductId>) {
+    pub(super) fn close(&mut self, new_id: Option<ProductId>) {
         let mut changes = self.changes.iter();
         if !changes.any(|it| matches!(it, Change::PutArrivals(_))) {
             self.derive(arrivals::follow(&self.before.cluster, &self.cluster));
@@ -144,7 +144,7 @@ impl Batch {
     }
 
     /// Continues from `view`, in which `releases` have overtaken this commit.
-    pub fn rebase(&mut self, view: View, releases: &[Change]) {
+    pub(crate) fn rebase(&mut self, view: View, releases: &[Change]) {
         self.before = view;
         let cluster = Arc::make_mut(&mut self.cluster);
         releases.iter().for_each(|change| cluster.apply(change));
@@ -152,7 +152,7 @@ impl Batch {
 
     /// Handles a successful commit. Returns the records to publish, the audit entry, and the
     /// results.
-    pub fn stored(self, now: Time) -> (View, Recorded, Vec<Ended>) {
+    pub(super) fn stored(self, now: Time) -> (View, Recorded, Vec<Ended>) {
         let view = self.before.next(self.cluster);
         let mut recorded = Recorded {
             before: self.before.cluster,
@@ -181,7 +181,7 @@ impl Batch {
     }
 
     /// Handles a commit that failed, or whose outcome is unknown.
-    pub fn failed(self, now: Time, failure: StoreFailure) -> (Recorded, Vec<Ended>) {
+    pub(super) fn failed(self, now: Time, failure: StoreFailure) -> (Recorded, Vec<Ended>) {
         let mut edits = Vec::new();
         let mut ended = Vec::new();
         for member in self.members {

@@ -11,7 +11,7 @@ use crate::proxies::form_cache::Wanted;
 
 /// What a call is for.
 #[derive(Clone, Debug)]
-pub enum Purpose {
+pub(super) enum Purpose {
     /// The store: a commit, or all records.
     Records,
     /// The row of a proxy.
@@ -76,7 +76,7 @@ pub enum Purpose {
 
 /// A call of a row.
 #[derive(Clone, Debug)]
-pub struct RowCall {
+pub(super) struct RowCall {
     /// The proxy.
     pub token: String,
     /// Which process of that proxy; see `proxies`.
@@ -89,7 +89,7 @@ pub struct RowCall {
 
 /// What shows whether a proxy is well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sign {
+pub(super) enum Sign {
     /// Its statistics.
     Stats,
     /// Whether its kernel takes connections, before the probe.
@@ -110,7 +110,7 @@ pub enum Sign {
 
 /// The open calls.
 #[derive(Debug)]
-pub struct Calls {
+pub(super) struct Calls {
     last: u64,
     open: BTreeMap<u64, Purpose>,
     effects: VecDeque<Effect>,
@@ -118,7 +118,7 @@ pub struct Calls {
 
 impl Calls {
     /// No calls; the next ones are numbered from `last` on.
-    pub const fn after(last: u64) -> Self {
+    pub(super) const fn after(last: u64) -> Self {
         Self {
             last,
             open: BTreeMap::new(),
@@ -127,12 +127,12 @@ impl Calls {
     }
 
     /// The number of the last call.
-    pub const fn last(&self) -> u64 {
+    pub(super) const fn last(&self) -> u64 {
         self.last
     }
 
     /// Makes a call and returns its id.
-    pub fn call(&mut self, purpose: Purpose, limit: Duration, call: Call) -> u64 {
+    pub(super) fn call(&mut self, purpose: Purpose, limit: Duration, call: Call) -> u64 {
         self.last += 1;
         let id = self.last;
         self.open.insert(id, purpose);
@@ -141,35 +141,35 @@ impl Calls {
     }
 
     /// What a call was for that is answered for the first time.
-    pub fn answered(&mut self, id: u64) -> Option<Purpose> {
+    pub(super) fn answered(&mut self, id: u64) -> Option<Purpose> {
         self.open.remove(&id)
     }
 
     /// Whether the order of a sync action to a server is unanswered.
-    pub fn is_syncing(&self, server: &str) -> bool {
+    pub(crate) fn is_syncing(&self, server: &str) -> bool {
         let mut open = self.open.values();
         open.any(|purpose| matches!(purpose, Purpose::Sync(to) if to == server))
     }
 
     /// Cancels a call.
-    pub fn cancel(&mut self, id: u64) {
+    pub(super) fn cancel(&mut self, id: u64) {
         if self.open.remove(&id).is_some() {
             self.effects.push_back(Effect::Cancel { id });
         }
     }
 
     /// Answers a request.
-    pub fn reply(&mut self, ticket: Ticket, reply: Reply) {
+    pub(super) fn reply(&mut self, ticket: Ticket, reply: Reply) {
         self.effects.push_back(Effect::Reply { ticket, reply });
     }
 
     /// Queues another effect.
-    pub fn push(&mut self, effect: Effect) {
+    pub(super) fn push(&mut self, effect: Effect) {
         self.effects.push_back(effect);
     }
 
     /// Takes what leaves now.
-    pub fn take(&mut self) -> VecDeque<Effect> {
+    pub(super) fn take(&mut self) -> VecDeque<Effect> {
         std::mem::take(&mut self.effects)
     }
 }

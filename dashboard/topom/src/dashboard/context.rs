@@ -8,7 +8,7 @@ use super::records::Owner;
 
 /// The time, the records, the proxies, and the outgoing calls.
 #[derive(Debug)]
-pub struct Context {
+pub(super) struct Context {
     /// Now.
     pub now: Time,
     /// The date and time of day, as records have them.

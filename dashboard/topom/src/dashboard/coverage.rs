@@ -21,7 +21,7 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// What the sentinels have reported, and the state of the record.
 #[derive(Debug)]
-pub struct Coverage {
+pub(crate) struct Coverage {
     /// `ha_lease` is not off.
     is_enabled: bool,
     sentinels: BTreeMap<String, Leasing>,
@@ -30,7 +30,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    pub const fn new(is_enabled: bool) -> Self {
+    pub(super) const fn new(is_enabled: bool) -> Self {
         Self {
             is_enabled,
             sentinels: BTreeMap::new(),
@@ -40,14 +40,14 @@ impl Coverage {
     }
 
     /// A sentinel can fence slot tables, or cannot.
-    pub fn handle_sentinel(&mut self, sentinel: String, leasing: Leasing) {
+    pub(super) fn handle_sentinel(&mut self, sentinel: String, leasing: Leasing) {
         self.sentinels.insert(sentinel, leasing);
     }
 
     /// Stores the record if it is outdated.
     ///
     /// The end of leases also ends the wait for witnesses, so no single sentinel may cause it then.
-    pub fn run(&mut self, cx: &mut Context, is_witnessed: bool) {
+    pub(super) fn run(&mut self, cx: &mut Context, is_witnessed: bool) {
         self.retry_at.take_if(|at| *at <= cx.now);
         if self.is_storing || self.retry_at.is_some() {
             return;
@@ -92,7 +92,7 @@ impl Coverage {
     }
 
     /// The record is stored, or is not.
-    pub fn handle_stored(&mut self, now: Time, outcome: Result<View, EditError>) {
+    pub(crate) fn handle_stored(&mut self, now: Time, outcome: Result<View, EditError>) {
         self.is_storing = false;
         if let Err(error) = outcome {
             tracing::warn!(%error, "cannot store the slot fence; retrying");
@@ -101,7 +101,7 @@ impl Coverage {
     }
 
     /// When to call [`Coverage::run`] at the latest.
-    pub const fn poll_timeout(&self) -> Option<Time> {
+    pub(super) const fn poll_timeout(&self) -> Option<Time> {
         self.retry_at
     }
 }

@@ -49,7 +49,7 @@ enum Reply {
 
 /// What waits for fences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Held {
+pub(super) enum Held {
     /// A migrating slot.
     Slot(u16),
     /// All slots, for a change of pins.
@@ -67,7 +67,7 @@ struct Fence {
 
 /// All fences in progress.
 #[derive(Debug)]
-pub struct Fences {
+pub(crate) struct Fences {
     limit: Duration,
     last: u64,
     open: BTreeMap<u64, Fence>,
@@ -78,7 +78,7 @@ pub struct Fences {
 }
 
 impl Fences {
-    pub fn new(lease: Duration, layout: Arc<Layout>) -> Self {
+    pub(super) fn new(lease: Duration, layout: Arc<Layout>) -> Self {
         Self {
             limit: lease + DISK_MAX,
             last: 0,
@@ -90,7 +90,7 @@ impl Fences {
 
     /// Fences a held slot. Returns false if the slot needs no fence; otherwise [`Fences::run`]
     /// returns the result later.
-    pub fn begin(&mut self, cx: &Context, slot: u16) -> bool {
+    pub(super) fn begin(&mut self, cx: &Context, slot: u16) -> bool {
         let view = cx.records.view();
         let needs_fence = view.layout.leases && view.cluster.is_held(slot);
         let Some(record) = view.cluster.slot(slot).ok().filter(|_| needs_fence) else {
@@ -115,7 +115,7 @@ impl Fences {
     }
 
     /// Fences all groups while all slots are held. Returns false if no fence is needed.
-    pub fn begin_all(&mut self, cx: &Context) -> bool {
+    pub(crate) fn begin_all(&mut self, cx: &Context) -> bool {
         let view = cx.records.view();
         let mut has_begun = false;
         for group in view.cluster.groups() {
@@ -153,7 +153,7 @@ impl Fences {
     }
 
     /// Sends the calls that are due. Returns the slots whose fences have finished.
-    pub fn run(&mut self, cx: &mut Context) -> Vec<(Held, Result<(), String>)> {
+    pub(super) fn run(&mut self, cx: &mut Context) -> Vec<(Held, Result<(), String>)> {
         self.fence_reassigned(cx);
         let mut ended = Vec::new();
         let results = self.open.iter().filter_map(|(number, fence)| {
@@ -210,7 +210,7 @@ impl Fences {
     }
 
     /// Handles a sentinel's response, or its timeout.
-    pub fn handle(&mut self, now: Time, number: u64, sentinel: String, answer: Answer) {
+    pub(super) fn handle(&mut self, now: Time, number: u64, sentinel: String, answer: Answer) {
         let Some(fence) = self.open.get_mut(&number) else {
             return;
         };
@@ -240,7 +240,7 @@ impl Fences {
     }
 
     /// Returns when [`Fences::run`] must be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         let replies = self.open.values().flat_map(|fence| fence.replies.values());
         let polls = replies.filter_map(|reply| match reply {
             Reply::Due(at) => Some(*at),

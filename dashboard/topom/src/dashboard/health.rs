@@ -57,7 +57,7 @@ struct Patient {
 
 /// All proxies.
 #[derive(Debug)]
-pub struct Health {
+pub(super) struct Health {
     silent_max: Duration,
     of: BTreeMap<String, Patient>,
     turns: u64,
@@ -68,7 +68,7 @@ pub struct Health {
 
 impl Health {
     /// No proxies yet. One that leaves a probe without an answer for `silent_max` is stopped.
-    pub const fn new(silent_max: Duration) -> Self {
+    pub(super) const fn new(silent_max: Duration) -> Self {
         Self {
             silent_max,
             of: BTreeMap::new(),
@@ -79,7 +79,7 @@ impl Health {
     }
 
     /// Makes the calls that are due, to each proxy on record.
-    pub fn run(&mut self, cx: &mut Context) {
+    pub(super) fn run(&mut self, cx: &mut Context) {
         if cx.records.view().revision != self.revision {
             self.update(cx);
         }
@@ -111,24 +111,24 @@ impl Health {
     }
 
     /// When to call [`Health::run`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         self.of.values().filter_map(Patient::poll_timeout).min()
     }
 
     /// The proxies that are to be started; each ends in [`Health::handle_started`].
-    pub fn take_idle(&mut self) -> Vec<String> {
+    pub(crate) fn take_idle(&mut self) -> Vec<String> {
         std::mem::take(&mut self.idle)
     }
 
     /// A proxy was started, or was not.
-    pub fn handle_started(&mut self, now: Time, token: &str) {
+    pub(crate) fn handle_started(&mut self, now: Time, token: &str) {
         if let Some(patient) = self.of.get_mut(token) {
             patient.rest(now);
         }
     }
 
     /// A call has ended.
-    pub fn handle(&mut self, cx: &mut Context, token: String, sign: Sign, answer: Answer) {
+    pub(super) fn handle(&mut self, cx: &mut Context, token: String, sign: Sign, answer: Answer) {
         let silent_max = self.silent_max;
         let Some(patient) = self.of.get_mut(&token) else {
             return;
@@ -167,7 +167,13 @@ impl Health {
     }
 
     /// A proxy holds what it should before its fence is lifted, or does not.
-    pub fn handle_caught_up(&mut self, cx: &mut Context, token: String, stalls: u64, held: bool) {
+    pub(crate) fn handle_caught_up(
+        &mut self,
+        cx: &mut Context,
+        token: String,
+        stalls: u64,
+        held: bool,
+    ) {
         match cx.proxies.record(&token).cloned().filter(|_| held) {
             Some(proxy) => {
                 let purpose = health_of(&token, Sign::Fence { stalls });

@@ -33,19 +33,19 @@ use crate::Edit;
 use crate::placement::spares::Policy;
 
 pub use handover::PUSH_MAX;
-pub use sentinels::KeepInSync;
+pub(crate) use sentinels::KeepInSync;
 
 /// The limit of a call whose commands have their own, shorter limits.
-pub const CALL_MAX: Duration = Duration::from_secs(600);
+pub(crate) const CALL_MAX: Duration = Duration::from_secs(600);
 
 /// The error for a result of the wrong kind.
 const UNEXPECTED: &str = "unexpected result of a call";
 
 /// How a job or a step ended.
-pub type Outcome = Result<(), String>;
+pub(super) type Outcome = Result<(), String>;
 
 /// A procedure of several steps.
-pub trait Job: Send {
+pub(super) trait Job: Send {
     /// Takes the results of the last step, none at the start, and returns the next step.
     fn resume(&mut self, cx: &Scope<'_>, results: Results) -> Step;
 
@@ -57,7 +57,7 @@ pub trait Job: Send {
 
 /// What only one job at a time may work on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Claim {
+pub(super) enum Claim {
     /// The master and the replica priorities of a group.
     Group(u32),
     /// The monitors of a sentinel.
@@ -65,7 +65,7 @@ pub enum Claim {
 }
 
 /// What a job may read.
-pub struct Scope<'a> {
+pub(super) struct Scope<'a> {
     pub now: Time,
     /// The wall-clock time, in the format of the records.
     pub date: &'a str,
@@ -76,7 +76,7 @@ pub struct Scope<'a> {
 }
 
 /// What a job waits for next.
-pub enum Step {
+pub(super) enum Step {
     /// Concurrent calls with a time limit. Each has one result.
     Call(Duration, Vec<Call>),
     /// Concurrent jobs. Each has one result.
@@ -129,7 +129,7 @@ fn sentinel_call(audit: &Audit, sentinel: &str, call: SentinelCall) -> Call {
 
 /// The results of a step, in the order of its calls or jobs.
 #[derive(Default)]
-pub struct Results(pub Vec<Answer>);
+pub(super) struct Results(pub Vec<Answer>);
 
 impl Results {
     fn readings(self) -> impl Iterator<Item = Result<Reading, String>> {
@@ -169,7 +169,11 @@ impl Results {
 }
 
 /// Returns the jobs that run for a whole term. `write_ack` is the mode in the settings.
-pub fn periodic(write_ack: Option<WriteAck>, spares: Policy, seed: u64) -> Vec<Box<dyn Job>> {
+pub(crate) fn periodic(
+    write_ack: Option<WriteAck>,
+    spares: Policy,
+    seed: u64,
+) -> Vec<Box<dyn Job>> {
     vec![
         Box::new(reattach::Reattach::new(seed)),
         Box::new(min_replicas::MinReplicas::new(write_ack)),
@@ -182,7 +186,7 @@ pub fn periodic(write_ack: Option<WriteAck>, spares: Policy, seed: u64) -> Vec<B
 }
 
 /// Returns the job that carries out a task.
-pub fn of_task(now: Time, audit: Audit, task: Task) -> Box<dyn Job> {
+pub(crate) fn of_task(now: Time, audit: Audit, task: Task) -> Box<dyn Job> {
     match task {
         Task::HandOver {
             group,

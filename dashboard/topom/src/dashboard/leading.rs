@@ -35,7 +35,7 @@ const ROUNDS_MAX: usize = 10_000;
 
 /// One term.
 #[derive(Debug)]
-pub struct Leading {
+pub(crate) struct Leading {
     pub cx: Context,
     pub sentinels: Sentinels,
     pub slots: Slots,
@@ -59,7 +59,7 @@ pub struct Leading {
 
 impl Leading {
     /// Begins a term with what was read.
-    pub fn new(
+    pub(super) fn new(
         (now, date): (Time, &str),
         term: Term,
         records: Records,
@@ -101,12 +101,12 @@ impl Leading {
     }
 
     /// Begins nothing new.
-    pub const fn close(&mut self) {
+    pub(super) const fn close(&mut self) {
         self.is_closing = true;
     }
 
     /// Runs rounds until no part has work left.
-    pub fn run(&mut self, now: Time) {
+    pub(super) fn run(&mut self, now: Time) {
         self.cx.now = now;
         for _ in 0..ROUNDS_MAX {
             if !self.round() && !self.cx.records.has_work() {
@@ -207,7 +207,7 @@ impl Leading {
     }
 
     /// When to call [`Leading::run`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         let records = self.cx.records.poll_timeout();
         if self.is_closing {
             return records;
@@ -243,7 +243,7 @@ impl Leading {
     }
 
     /// Returns the state of each proxy, by token.
-    pub fn proxy_states(&self, now: Time) -> BTreeMap<String, ProxyState> {
+    pub(crate) fn proxy_states(&self, now: Time) -> BTreeMap<String, ProxyState> {
         let mut states = self.cx.proxies.states(now);
         let why = match self.witnesses.trust() {
             Trust::Outdated(objection) => objection.to_string(),
@@ -257,7 +257,7 @@ impl Leading {
     }
 
     /// A request.
-    pub fn ask(&mut self, ticket: Ticket, request: Request) {
+    pub(super) fn ask(&mut self, ticket: Ticket, request: Request) {
         let why = match self.witnesses.trust() {
             Trust::Checking => return self.early.push((ticket, request)),
             Trust::Trusted => match self.needs_witnesses(&request) {
@@ -362,14 +362,14 @@ impl Leading {
     }
 
     /// Handles a sentinel's report.
-    pub fn handle_said(&mut self, said: Said) {
+    pub(super) fn handle_said(&mut self, said: Said) {
         if !matches!(self.witnesses.trust(), Trust::Outdated(_)) {
             self.sentinels.handle(&mut self.cx, said);
         }
     }
 
     /// A call has ended.
-    pub fn answered(&mut self, id: u64, answer: Answer) {
+    pub(super) fn answered(&mut self, id: u64, answer: Answer) {
         let Some(purpose) = self.cx.calls.answered(id) else {
             return;
         };

@@ -16,7 +16,7 @@ const SETTLE: Duration = Duration::from_millis(100);
 
 /// The schedule for checking marks.
 #[derive(Debug, Default)]
-pub struct Marks {
+pub(crate) struct Marks {
     look_at: Option<Time>,
     /// The revision of the records that was last checked.
     revision: u64,
@@ -24,7 +24,7 @@ pub struct Marks {
 
 impl Marks {
     /// Clears the marks that can go.
-    pub fn run(&mut self, cx: &mut Context, sentinels: &Sentinels) {
+    pub(super) fn run(&mut self, cx: &mut Context, sentinels: &Sentinels) {
         let view = cx.records.view().clone();
         if view.revision != self.revision {
             self.revision = view.revision;
@@ -58,7 +58,7 @@ impl Marks {
     }
 
     /// Proxies hold more than before.
-    pub fn handle_progress(&mut self, now: Time) {
+    pub(crate) fn handle_progress(&mut self, now: Time) {
         if self.look_at.is_some() {
             self.schedule_check(now);
         }
@@ -70,7 +70,7 @@ impl Marks {
     }
 
     /// When to call [`Marks::run`] at the latest.
-    pub const fn poll_timeout(&self) -> Option<Time> {
+    pub(super) const fn poll_timeout(&self) -> Option<Time> {
         self.look_at
     }
 }

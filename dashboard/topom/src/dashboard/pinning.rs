@@ -36,7 +36,7 @@ const LISTED_MAX: usize = 64;
 
 /// The change of pins that is in progress, if any.
 #[derive(Debug, Default)]
-pub struct Pinning(Option<Attempt>);
+pub(crate) struct Pinning(Option<Attempt>);
 
 #[derive(Debug)]
 struct Attempt {
@@ -66,12 +66,17 @@ enum State {
 
 impl Pinning {
     /// Returns true if no change is in progress.
-    pub const fn is_idle(&self) -> bool {
+    pub(crate) const fn is_idle(&self) -> bool {
         self.0.is_none()
     }
 
     /// Begins a change.
-    pub fn begin(&mut self, cx: &mut Context, (ticket, audit): (Ticket, Audit), change: PinChange) {
+    pub(super) fn begin(
+        &mut self,
+        cx: &mut Context,
+        (ticket, audit): (Ticket, Audit),
+        change: PinChange,
+    ) {
         let cluster = cx.records.cluster();
         let planned = match self.0 {
             Some(_) => Err(Refusal::PinsChanging),
@@ -95,7 +100,7 @@ impl Pinning {
     }
 
     /// Handles the result of a check.
-    pub fn handle_checked(&mut self, cx: &mut Context, answer: Answer) {
+    pub(crate) fn handle_checked(&mut self, cx: &mut Context, answer: Answer) {
         self.step(|attempt| match (&attempt.state, answer.of_order()) {
             (State::CheckingHeld(pins), Ok(())) => Some(attempt.end_hold(cx, Some(pins.clone()))),
             (State::CheckingHeld(_), Err(why)) => attempt.release(cx, &why),
@@ -117,7 +122,7 @@ impl Pinning {
     }
 
     /// Handles the result of the hold, or of its end.
-    pub fn handle_stored(&mut self, cx: &mut Context, outcome: Result<View, EditError>) {
+    pub(crate) fn handle_stored(&mut self, cx: &mut Context, outcome: Result<View, EditError>) {
         self.step(|attempt| match (&attempt.state, outcome) {
             (State::Ending { pins: None, .. }, Ok(_)) => None,
             (State::Ending { .. }, Ok(view)) => {
@@ -151,7 +156,7 @@ impl Pinning {
     }
 
     /// Handles the end of a wait for the proxies.
-    pub fn handle_pushed(&mut self, cx: &mut Context, fences: &mut Fences, over: &Over) {
+    pub(crate) fn handle_pushed(&mut self, cx: &mut Context, fences: &mut Fences, over: &Over) {
         self.step(|attempt| match (&attempt.state, over.behind.first()) {
             (State::Pushing(pins), None) if fences.begin_all(cx) => {
                 Some(State::Fencing(pins.clone()))
@@ -174,7 +179,7 @@ impl Pinning {
     }
 
     /// Handles the result of the fences of all groups.
-    pub fn handle_fenced(&mut self, cx: &mut Context, result: Result<(), String>) {
+    pub(crate) fn handle_fenced(&mut self, cx: &mut Context, result: Result<(), String>) {
         self.step(|attempt| match (&attempt.state, result) {
             (State::Fencing(pins), Ok(())) => Some(attempt.check_held(cx, pins.clone())),
             (_, result) => attempt.release(cx, &result.err().unwrap_or_default()),
@@ -182,7 +187,7 @@ impl Pinning {
     }
 
     /// Retries the end of the hold if that is due.
-    pub fn run(&mut self, cx: &mut Context) {
+    pub(super) fn run(&mut self, cx: &mut Context) {
         if let Some(attempt) = &mut self.0
             && let State::Ending { pins, retry_at } = &attempt.state
             && retry_at.is_some_and(|at| at <= cx.now)
@@ -192,7 +197,7 @@ impl Pinning {
     }
 
     /// Returns when [`Pinning::run`] must be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         let State::Ending { retry_at, .. } = self.0.as_ref()?.state else {
             return None;
         };

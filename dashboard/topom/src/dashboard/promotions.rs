@@ -66,7 +66,7 @@ struct Job {
 
 /// All promotions in progress.
 #[derive(Debug, Default)]
-pub struct Promotions {
+pub(crate) struct Promotions {
     of: BTreeMap<u32, Job>,
     resume_at: Time,
     /// The longest such wait of one that was undone.
@@ -75,7 +75,7 @@ pub struct Promotions {
 
 impl Promotions {
     /// Returns true if no promotion is in progress.
-    pub fn are_idle(&self) -> bool {
+    pub(super) fn are_idle(&self) -> bool {
         self.of.is_empty()
     }
 
@@ -83,7 +83,7 @@ impl Promotions {
     ///
     /// # Errors
     /// A rule forbids it, or the group is being promoted.
-    pub fn begin(
+    pub(super) fn begin(
         &mut self,
         cluster: &Cluster,
         (ticket, audit): (Ticket, Audit),
@@ -101,12 +101,12 @@ impl Promotions {
 
     /// For how long one that was undone held its slots, at most, for proxies that did not take the
     /// lock.
-    pub const fn waited_max(&self) -> Duration {
+    pub(super) const fn waited_max(&self) -> Duration {
         self.waited_max
     }
 
     /// Advances the promotions. Returns false if there was nothing to do.
-    pub fn run(&mut self, cx: &mut Context) -> bool {
+    pub(super) fn run(&mut self, cx: &mut Context) -> bool {
         if self.resume_at <= cx.now {
             self.resume_at = cx.now + RESUME_EVERY;
             self.resume(cx.records.cluster());
@@ -120,7 +120,7 @@ impl Promotions {
     }
 
     /// When to call [`Promotions::run`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         let again = |job: &Job| match &job.wait {
             Wait::Inquiry(inquiry) => inquiry.poll_timeout(),
             Wait::Nothing | Wait::Store | Wait::Push { .. } | Wait::Orders(_) => None,
@@ -201,7 +201,7 @@ impl Promotions {
     }
 
     /// A step is stored, or is not.
-    pub fn handle_stored(&mut self, group: u32, outcome: Result<View, EditError>) {
+    pub(crate) fn handle_stored(&mut self, group: u32, outcome: Result<View, EditError>) {
         if let Some(job) = self.of.get_mut(&group) {
             job.end(match outcome {
                 Ok(_) => Input::Ok,
@@ -211,7 +211,7 @@ impl Promotions {
     }
 
     /// The proxies that may serve hold the newest form of the group, or do not.
-    pub fn handle_pushed(&mut self, now: Time, group: u32, over: &Over) {
+    pub(crate) fn handle_pushed(&mut self, now: Time, group: u32, over: &Over) {
         let Some(job) = self.of.get_mut(&group) else {
             return;
         };
@@ -230,7 +230,7 @@ impl Promotions {
     }
 
     /// A server has answered, or has not.
-    pub fn handle(&mut self, now: Time, (group, server): (u32, String), answer: Answer) {
+    pub(super) fn handle(&mut self, now: Time, (group, server): (u32, String), answer: Answer) {
         let Some(job) = self.of.get_mut(&group) else {
             return;
         };

@@ -22,7 +22,7 @@ use crate::proxies::pulse::{CallResult, Liveness, Pulse};
 use crate::proxies::row::{Effect, Row, Status};
 
 use waits::Wait;
-pub use waits::{Over, Waiter};
+pub(crate) use waits::{Over, Waiter};
 
 /// How long a call may take.
 const CALL_MAX: Duration = Duration::from_secs(3);
@@ -60,7 +60,7 @@ struct Known {
 
 /// All proxies on record.
 #[derive(Debug)]
-pub struct Proxies {
+pub(super) struct Proxies {
     slots: u16,
     forms: Forms,
     names: BTreeMap<String, IpAddr>,
@@ -79,7 +79,7 @@ pub struct Proxies {
 
 impl Proxies {
     /// Creates an empty set. `slots` is the number of slots, which migrate by `method`.
-    pub const fn new(slots: u16, method: u8) -> Self {
+    pub(super) const fn new(slots: u16, method: u8) -> Self {
         Self {
             slots,
             forms: Forms::of_first(slots as usize, method),
@@ -96,12 +96,12 @@ impl Proxies {
     }
 
     /// All slots.
-    pub fn all_slots(&self) -> Vec<u16> {
+    pub(crate) fn all_slots(&self) -> Vec<u16> {
         (0..self.slots).collect()
     }
 
     /// Takes over the newest records.
-    pub fn update(&mut self, now: Time, view: &View) {
+    pub(super) fn update(&mut self, now: Time, view: &View) {
         if view.revision == self.revision {
             return;
         }
@@ -119,7 +119,7 @@ impl Proxies {
     }
 
     /// Takes over the addresses of host names.
-    pub fn handle_names(&mut self, names: BTreeMap<String, IpAddr>, view: &View) {
+    pub(crate) fn handle_names(&mut self, names: BTreeMap<String, IpAddr>, view: &View) {
         if self.names != names {
             self.names = names;
             self.want(view);
@@ -154,7 +154,7 @@ impl Proxies {
     }
 
     /// It is known who is master: slots may be sent.
-    pub fn open(&mut self) {
+    pub(super) fn open(&mut self) {
         self.is_open = true;
         for known in self.known.values_mut() {
             known.row.handle_open();
@@ -162,31 +162,31 @@ impl Proxies {
     }
 
     /// The record of a proxy.
-    pub fn record(&self, token: &str) -> Option<&Arc<Proxy>> {
+    pub(super) fn record(&self, token: &str) -> Option<&Arc<Proxy>> {
         self.known.get(token).map(|known| &known.proxy)
     }
 
     /// What is known of a proxy process.
-    pub fn pulse(&mut self, token: &str) -> Option<&mut Pulse> {
+    pub(super) fn pulse(&mut self, token: &str) -> Option<&mut Pulse> {
         self.known.get_mut(token).map(|known| &mut known.pulse)
     }
 
     /// Has a proxy sent what it lacks at once.
-    pub fn nudge(&mut self, now: Time, token: &str) {
+    pub(crate) fn nudge(&mut self, now: Time, token: &str) {
         if let Some(known) = self.known.get_mut(token) {
             known.row.handle_nudge(now);
         }
     }
 
     /// Records that a proxy supports the extensions of Codis HA.
-    pub fn is_ours(&mut self, now: Time, token: &str) {
+    pub(crate) fn is_ours(&mut self, now: Time, token: &str) {
         if let Some(known) = self.known.get_mut(token) {
             known.row.handle_ours(now);
         }
     }
 
     /// Takes what the statistics of a proxy say about the slot fence.
-    pub fn handle_figures(&mut self, now: Time, token: &str, figures: &ProxyFigures) {
+    pub(crate) fn handle_figures(&mut self, now: Time, token: &str, figures: &ProxyFigures) {
         if let Some(known) = self.known.get_mut(token) {
             (known.table, known.is_fenced) = (figures.table, Some(figures.is_fenced));
             (known.is_late, known.polled_at) = (false, Some(now));
@@ -194,12 +194,12 @@ impl Proxies {
     }
 
     /// Returns whether a proxy reports that the slot fence covers it; `None` before it answers.
-    pub fn reports_fence(&self, token: &str) -> Option<bool> {
+    pub(crate) fn reports_fence(&self, token: &str) -> Option<bool> {
         self.known.get(token)?.is_fenced
     }
 
     /// Has one proxy, or all, sent slots again, whatever was seen there; all slots without a list.
-    pub fn refill(&mut self, now: Time, only: Option<&str>, slots: Option<&[u16]>) {
+    pub(super) fn refill(&mut self, now: Time, only: Option<&str>, slots: Option<&[u16]>) {
         for (token, known) in &mut self.known {
             if only.is_none_or(|only| only == token) {
                 known.row.handle_refill(now, slots);
@@ -208,12 +208,12 @@ impl Proxies {
     }
 
     /// Returns how up to date a proxy is.
-    pub fn status(&self, token: &str) -> Option<&Status> {
+    pub(super) fn status(&self, token: &str) -> Option<&Status> {
         self.known.get(token).map(|known| known.row.status())
     }
 
     /// How far each proxy is.
-    pub fn states(&self, now: Time) -> BTreeMap<String, ProxyState> {
+    pub(crate) fn states(&self, now: Time) -> BTreeMap<String, ProxyState> {
         let state = |(token, known): (&String, &Known)| {
             let status = known.row.status().clone();
             let peer = known.pulse.liveness(now);
@@ -223,7 +223,7 @@ impl Proxies {
     }
 
     /// Returns all proxies as ones that may serve, and lack the slots.
-    pub fn all_behind(&self) -> Vec<super::Behind> {
+    pub(crate) fn all_behind(&self) -> Vec<super::Behind> {
         let behind = |token: &String| super::Behind {
             token: token.clone(),
             peer: Liveness::Serving,
@@ -232,7 +232,7 @@ impl Proxies {
     }
 
     /// Whether these slots are at every proxy that answers as `revision` wants them, and any does.
-    pub fn agree(&self, slots: &[u16], revision: u64) -> bool {
+    pub(crate) fn agree(&self, slots: &[u16], revision: u64) -> bool {
         let answers = |known: &&Known| known.row.status().failing.is_none();
         let mut answering = self.known.values().filter(answers).peekable();
         (self.known.is_empty() || answering.peek().is_some())
@@ -240,13 +240,13 @@ impl Proxies {
     }
 
     /// Returns true if every proxy has confirmed a slot as of `revision`, or later.
-    pub fn all_hold(&self, slot: u16, revision: u64) -> bool {
+    pub(crate) fn all_hold(&self, slot: u16, revision: u64) -> bool {
         let mut all = self.known.values();
         all.all(|known| known.row.holds(&[slot], revision))
     }
 
     /// Makes the calls that are due.
-    pub fn call(&mut self, now: Time, layout: &Arc<Layout>, calls: &mut Calls) {
+    pub(super) fn call(&mut self, now: Time, layout: &Arc<Layout>, calls: &mut Calls) {
         self.had_leases |= layout.leases;
         for (token, known) in &mut self.known {
             while let Some(effect) = known.row.poll_effect(now) {
@@ -284,7 +284,7 @@ impl Proxies {
     }
 
     /// A call of a row has ended.
-    pub fn handle(&mut self, now: Time, of: RowCall, answer: Answer, calls: &mut Calls) {
+    pub(super) fn handle(&mut self, now: Time, of: RowCall, answer: Answer, calls: &mut Calls) {
         let same = self.known.get_mut(&of.token);
         let Some(known) = same.filter(|known| known.number == of.number) else {
             return;
@@ -335,13 +335,13 @@ impl Proxies {
     }
 
     /// When to call [`Proxies::call`] at the latest.
-    pub fn next_call(&self) -> Option<Time> {
+    pub(crate) fn next_call(&self) -> Option<Time> {
         let rows = self.known.values().map(|known| known.row.poll_timeout());
         rows.flatten().min()
     }
 
     /// When the next wait ends at the latest.
-    pub fn next_wait_end(&self) -> Option<Time> {
+    pub(crate) fn next_wait_end(&self) -> Option<Time> {
         self.waits.iter().map(|wait| wait.due).min()
     }
 }

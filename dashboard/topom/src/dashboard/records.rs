@@ -35,7 +35,7 @@ const RELOAD_MAX: Duration = Duration::from_secs(5);
 
 /// Who waits for a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Caller {
+pub(super) enum Caller {
     /// A request.
     Ticket(Ticket),
     /// A request that repairs the records.
@@ -70,14 +70,14 @@ pub enum Caller {
 
 impl Caller {
     /// Returns true if the change repairs the records.
-    pub const fn repairs(&self) -> bool {
+    pub(crate) const fn repairs(&self) -> bool {
         matches!(self, Self::Recovery(_) | Self::Confirmation(_))
     }
 }
 
 /// The outcome of a change.
 #[derive(Debug)]
-pub struct Ended {
+pub(crate) struct Ended {
     /// Who asked for it.
     pub caller: Caller,
     /// The snapshot that has it, or why not.
@@ -97,7 +97,7 @@ enum Work {
 }
 
 /// The owner.
-pub struct Owner {
+pub(super) struct Owner {
     view: View,
     commit_max: usize,
     queue: VecDeque<Waiting>,
@@ -132,7 +132,7 @@ impl fmt::Debug for Owner {
 
 impl Owner {
     /// The owner of what was read; a commit has `commit_max` changes, and more of one decision.
-    pub fn new(term: Term, records: Records, commit_max: usize) -> Self {
+    pub(super) fn new(term: Term, records: Records, commit_max: usize) -> Self {
         let Term(seed) = term;
         let cluster = Arc::new(Cluster::load(records));
         Self {
@@ -156,27 +156,27 @@ impl Owner {
     }
 
     /// Sets the id for a product that has none. With `None`, commits leave the stamp unchanged.
-    pub const fn keep_stamp(&mut self, new_id: Option<ProductId>) {
+    pub(crate) const fn keep_stamp(&mut self, new_id: Option<ProductId>) {
         self.new_id = new_id;
     }
 
     /// Refuses all changes but a recovery for this reason, or accepts them again.
-    pub fn set_refusal(&mut self, why: Option<String>) {
+    pub(crate) fn set_refusal(&mut self, why: Option<String>) {
         self.refusal = why;
     }
 
     /// The newest snapshot.
-    pub const fn view(&self) -> &View {
+    pub(super) const fn view(&self) -> &View {
         &self.view
     }
 
     /// The newest records.
-    pub const fn cluster(&self) -> &Arc<Cluster> {
+    pub(super) const fn cluster(&self) -> &Arc<Cluster> {
         &self.view.cluster
     }
 
     /// Queues a decision.
-    pub fn ask(&mut self, caller: Caller, audit: Audit, decide: Decide) {
+    pub(super) fn ask(&mut self, caller: Caller, audit: Audit, decide: Decide) {
         self.queue.push_back(Waiting::Edit(Asked {
             caller,
             audit,
@@ -185,7 +185,7 @@ impl Owner {
     }
 
     /// Queues an internal decision whose result is only logged.
-    pub fn note(
+    pub(super) fn note(
         &mut self,
         what: &'static str,
         audit: String,
@@ -196,32 +196,32 @@ impl Owner {
     }
 
     /// Queues a reload of all records.
-    pub fn reload(&mut self, caller: Caller) {
+    pub(super) fn reload(&mut self, caller: Caller) {
         self.queue.push_back(Waiting::Reload(caller, false));
     }
 
     /// Whether nothing waits or is being stored, and what is stored is known.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         matches!(self.work, Work::Idle) && self.queue.is_empty() && !self.dirty
     }
 
     /// Whether [`Owner::run`] has something to do now.
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         self.may_begin() && !self.queue.is_empty()
     }
 
     /// The next change that has ended.
-    pub fn next_ended(&mut self) -> Option<Ended> {
+    pub(crate) fn next_ended(&mut self) -> Option<Ended> {
         self.ended.pop_front()
     }
 
     /// Why another dashboard leads, if the store says so.
-    pub const fn take_fenced(&mut self) -> Option<String> {
+    pub(crate) const fn take_fenced(&mut self) -> Option<String> {
         self.fenced.take()
     }
 
     /// When to call [`Owner::run`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         match self.work {
             Work::Idle => self.reload_at.filter(|_| !self.is_expiring),
             Work::Reloading | Work::Storing(_) => {
@@ -231,13 +231,13 @@ impl Owner {
     }
 
     /// Sets whether the leader's lock is about to expire.
-    pub const fn set_expiring(&mut self, is_expiring: bool) {
+    pub(crate) const fn set_expiring(&mut self, is_expiring: bool) {
         self.is_expiring = is_expiring;
     }
 
     /// Returns true if a flip has failed and was not found in the store. It may still arrive there,
     /// and only a new term excludes that, so this term must not release its slot.
-    pub const fn has_stray_flip(&self) -> bool {
+    pub(crate) const fn has_stray_flip(&self) -> bool {
         self.has_stray_flip
     }
 
@@ -246,7 +246,7 @@ impl Owner {
     }
 
     /// Returns true if a hold can end without the store.
-    pub fn may_release(&self) -> bool {
+    pub(crate) fn may_release(&self) -> bool {
         holds(self.cluster()).any(|it| !self.submitted.contains(&it))
     }
 
@@ -270,7 +270,7 @@ impl Owner {
     }
 
     /// Starts the next commit or reload.
-    pub fn run(&mut self, now: Time, calls: &mut Calls) {
+    pub(super) fn run(&mut self, now: Time, calls: &mut Calls) {
         let is_stalled =
             !matches!(self.work, Work::Idle) && now >= self.work_began + self.stall_max;
         let has_failed = matches!(self.work, Work::Idle) && self.dirty;
@@ -348,7 +348,7 @@ impl Owner {
     }
 
     /// The store has answered, or has not in time.
-    pub fn handle(&mut self, now: Time, answer: Answer, calls: &mut Calls) {
+    pub(super) fn handle(&mut self, now: Time, answer: Answer, calls: &mut Calls) {
         match (std::mem::replace(&mut self.work, Work::Idle), answer) {
             (Work::Idle, _) => {}
             (Work::Reloading, Answer::Records(Ok(records))) => self.reloaded(*records),

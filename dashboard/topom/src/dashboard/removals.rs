@@ -55,13 +55,13 @@ struct Removal {
 
 /// All proxies that are being removed, by token.
 #[derive(Debug, Default)]
-pub struct Removals {
+pub(crate) struct Removals {
     of: BTreeMap<String, Removal>,
 }
 
 impl Removals {
     /// Removes a proxy; with `force` also one that does not answer.
-    pub fn begin(
+    pub(super) fn begin(
         &mut self,
         cx: &mut Context,
         (ticket, audit): (Ticket, Audit),
@@ -85,7 +85,7 @@ impl Removals {
     }
 
     /// Resumes stored removals that a previous leader left unfinished.
-    pub fn run(&mut self, cx: &mut Context) {
+    pub(super) fn run(&mut self, cx: &mut Context) {
         let cluster = cx.records.cluster().clone();
         for (token, force) in &cluster.leaving_proxies().proxies {
             let now = cx.now;
@@ -103,7 +103,7 @@ impl Removals {
     }
 
     /// When to call [`Removals::run`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         let until = |removal: &Removal| match removal.step {
             Step::Waiting { until } => Some(until),
             Step::Wishing | Step::Ending | Step::Removing | Step::Keeping => None,
@@ -112,7 +112,7 @@ impl Removals {
     }
 
     /// The proxy has answered, or has not.
-    pub fn handle(&mut self, cx: &mut Context, token: &str, answer: Answer) {
+    pub(super) fn handle(&mut self, cx: &mut Context, token: &str, answer: Answer) {
         let Some(removal) = self.of.get_mut(token) else {
             return;
         };
@@ -134,7 +134,7 @@ impl Removals {
     }
 
     /// A record is stored, or is not.
-    pub fn handle_stored(
+    pub(crate) fn handle_stored(
         &mut self,
         cx: &mut Context,
         token: &str,

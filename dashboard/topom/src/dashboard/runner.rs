@@ -42,7 +42,7 @@ struct Running {
 }
 
 /// The running jobs.
-pub struct Runner {
+pub(crate) struct Runner {
     jobs: BTreeMap<u64, Running>,
     last: u64,
     /// The seed of the backoffs.
@@ -59,7 +59,7 @@ impl fmt::Debug for Runner {
 
 impl Runner {
     /// Creates a runner with the periodic jobs.
-    pub fn new(write_ack: Option<WriteAck>, spares: Policy, seed: u64) -> Self {
+    pub(super) fn new(write_ack: Option<WriteAck>, spares: Policy, seed: u64) -> Self {
         let mut runner = Self {
             jobs: BTreeMap::new(),
             last: 0,
@@ -73,13 +73,13 @@ impl Runner {
     }
 
     /// Starts the job for a request.
-    pub fn begin(&mut self, cx: &mut Context, ticket: Ticket, audit: Audit, task: Task) {
+    pub(super) fn begin(&mut self, cx: &mut Context, ticket: Ticket, audit: Audit, task: Task) {
         let job = jobs::of_task(cx.now, audit, task);
         self.spawn(cx, job, Parent::Ticket(ticket));
     }
 
     /// Resumes each job whose step has ended. Returns true if there was one.
-    pub fn run(&mut self, cx: &mut Context) -> bool {
+    pub(super) fn run(&mut self, cx: &mut Context) -> bool {
         let (now, revision) = (cx.now, cx.records.view().revision);
         if std::mem::replace(&mut self.revision, revision) != revision {
             for addr in &cx.records.cluster().sentinel().servers {
@@ -102,13 +102,13 @@ impl Runner {
     }
 
     /// Returns true if no job works for a request.
-    pub fn are_periodic(&self) -> bool {
+    pub(crate) fn are_periodic(&self) -> bool {
         let mut parents = self.jobs.values().map(|it| &it.parent);
         !parents.any(|it| matches!(it, Parent::Ticket(_)))
     }
 
     /// Returns when [`Runner::run`] must be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         let times = self.jobs.values().filter_map(|it| match it.wait {
             Wait::Until { at, .. } => Some(at),
             Wait::Results(_) => None,
@@ -117,7 +117,7 @@ impl Runner {
     }
 
     /// Stores one result of a job's step.
-    pub fn handle(&mut self, job: u64, index: usize, answer: Answer) {
+    pub(super) fn handle(&mut self, job: u64, index: usize, answer: Answer) {
         match self.jobs.get_mut(&job).map(|it| &mut it.wait) {
             Some(Wait::Results(results)) => results[index] = Some(answer),
             Some(Wait::Until { at, .. }) => *at = Time::ZERO,
@@ -126,7 +126,7 @@ impl Runner {
     }
 
     /// Ends a job's wait for the proxies.
-    pub fn handle_pushed(&mut self, job: u64, behind: &[Behind]) {
+    pub(crate) fn handle_pushed(&mut self, job: u64, behind: &[Behind]) {
         let outcome = match behind.iter().find(|behind| behind.peer.blocks()) {
             None => Ok(()),
             Some(Behind { token, .. }) => Err(format!("proxy-[{token}] resync slots failed")),

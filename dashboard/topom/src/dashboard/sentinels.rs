@@ -38,7 +38,7 @@ pub struct SentinelsState {
 
 /// The latest word of each sentinel, and what it comes to.
 #[derive(Debug)]
-pub struct Sentinels {
+pub(super) struct Sentinels {
     product: String,
     answers: Answers,
     on_record: Vec<String>,
@@ -56,7 +56,7 @@ pub struct Sentinels {
 
 impl Sentinels {
     /// No answers yet.
-    pub fn new(now: Time, product: &str, cluster: &Cluster) -> Self {
+    pub(super) fn new(now: Time, product: &str, cluster: &Cluster) -> Self {
         Self {
             product: product.to_owned(),
             answers: Answers::default(),
@@ -72,7 +72,7 @@ impl Sentinels {
     }
 
     /// Does what is due.
-    pub fn run(&mut self, cx: &mut Context) {
+    pub(super) fn run(&mut self, cx: &mut Context) {
         let on_record = &cx.records.cluster().sentinel().servers;
         if *on_record != self.on_record {
             self.on_record.clone_from(on_record);
@@ -87,12 +87,12 @@ impl Sentinels {
     }
 
     /// When to call [`Sentinels::run`] at the latest.
-    pub const fn poll_timeout(&self) -> Option<Time> {
+    pub(super) const fn poll_timeout(&self) -> Option<Time> {
         self.opening.poll_timeout()
     }
 
     /// What is shown.
-    pub fn state(&self, now: Time) -> SentinelsState {
+    pub(super) fn state(&self, now: Time) -> SentinelsState {
         SentinelsState {
             masters: self.masters.clone(),
             conflicts: self.conflicts.groups().collect(),
@@ -101,12 +101,12 @@ impl Sentinels {
     }
 
     /// Whether most sentinels name another master of this group than the records.
-    pub fn contradict(&self, group: u32) -> bool {
+    pub(crate) fn contradict(&self, group: u32) -> bool {
         self.conflicts.groups().any(|id| id == group)
     }
 
     /// Handles a sentinel's report, or the loss of its connection.
-    pub fn handle(&mut self, cx: &mut Context, said: Said) {
+    pub(super) fn handle(&mut self, cx: &mut Context, said: Said) {
         match said {
             Said::Record(record) => self.handle_record(cx, &record),
             Said::List { sentinel, groups } => self.handle_list(cx, &sentinel, groups),
@@ -199,7 +199,7 @@ impl Sentinels {
     }
 
     /// A master that the sentinels name is stored, or is not.
-    pub fn handle_adopted(
+    pub(crate) fn handle_adopted(
         &mut self,
         cx: &mut Context,
         group: u32,
@@ -241,7 +241,7 @@ impl Sentinels {
     }
 
     /// The record of a group that named another master is settled, or is not.
-    pub fn handle_drift(
+    pub(crate) fn handle_drift(
         &mut self,
         cx: &mut Context,
         group: u32,
@@ -258,7 +258,7 @@ impl Sentinels {
     }
 
     /// A master that a majority names against the records is stored, or is not.
-    pub fn handle_overruled(
+    pub(crate) fn handle_overruled(
         &mut self,
         cx: &mut Context,
         group: u32,
@@ -269,7 +269,7 @@ impl Sentinels {
 
     /// Handles the role, or the silence, of one of two servers that are both reported as the
     /// master.
-    pub fn handle_role(
+    pub(crate) fn handle_role(
         &mut self,
         cx: &mut Context,
         (group, is_claimed): (u32, bool),
@@ -280,7 +280,7 @@ impl Sentinels {
 
     /// Resolves all conflicts at once and then replies, because the sentinels are about to receive
     /// the masters on record.
-    pub fn settle(&mut self, cx: &mut Context, ticket: Ticket) {
+    pub(super) fn settle(&mut self, cx: &mut Context, ticket: Ticket) {
         self.conflicts.settle_all(cx, ticket);
     }
 }

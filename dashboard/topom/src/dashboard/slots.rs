@@ -42,7 +42,7 @@ pub struct SlotsState {
 
 /// All slots.
 #[derive(Debug)]
-pub struct Slots {
+pub(super) struct Slots {
     mover: Mover,
     /// How long a migrate command may take.
     migrate_max: Duration,
@@ -67,7 +67,7 @@ pub struct Slots {
 
 impl Slots {
     /// Creates the state without migrations.
-    pub fn new(limits: Limits, migrate_max: Duration) -> Self {
+    pub(super) fn new(limits: Limits, migrate_max: Duration) -> Self {
         Self {
             mover: Mover::new(limits),
             migrate_max,
@@ -84,7 +84,7 @@ impl Slots {
     }
 
     /// Advances all slots that can advance. Returns false if there was nothing to do.
-    pub fn run(&mut self, cx: &mut Context, witnesses: &Witnesses) -> bool {
+    pub(super) fn run(&mut self, cx: &mut Context, witnesses: &Witnesses) -> bool {
         for (slot, why) in self.sweeps.run(cx, witnesses) {
             self.end(slot, Outcome::Failed(why));
         }
@@ -108,13 +108,13 @@ impl Slots {
     }
 
     /// When to call [`Slots::run`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         let all = [self.mover.poll_timeout(), self.sweeps.poll_timeout()];
         all.into_iter().flatten().min()
     }
 
     /// What is shown.
-    pub fn state(&self) -> SlotsState {
+    pub(super) fn state(&self) -> SlotsState {
         SlotsState {
             status: self.mover.status().to_owned(),
             commands: self.mover.commands(),
@@ -166,7 +166,7 @@ impl Slots {
     }
 
     /// The masters of a slot can move it, or cannot.
-    pub fn handle_checked(&mut self, cx: &mut Context, slot: u16, answer: Answer) {
+    pub(crate) fn handle_checked(&mut self, cx: &mut Context, slot: u16, answer: Answer) {
         let Some(mut step) = self.checked.remove(&slot) else {
             return;
         };
@@ -197,7 +197,7 @@ impl Slots {
     }
 
     /// The target of a slot has keys of it, or none.
-    pub fn handle_searched(&mut self, cx: &mut Context, slot: u16, answer: Answer) {
+    pub(crate) fn handle_searched(&mut self, cx: &mut Context, slot: u16, answer: Answer) {
         let Some(step) = self.searched.remove(&slot) else {
             return;
         };
@@ -212,7 +212,12 @@ impl Slots {
     }
 
     /// A step is stored, or is not.
-    pub fn handle_stored(&mut self, cx: &mut Context, slot: u16, outcome: Result<View, EditError>) {
+    pub(crate) fn handle_stored(
+        &mut self,
+        cx: &mut Context,
+        slot: u16,
+        outcome: Result<View, EditError>,
+    ) {
         let act = self.storing.remove(&slot);
         match outcome {
             Ok(view) => {
@@ -230,7 +235,7 @@ impl Slots {
     }
 
     /// The proxies that may serve hold a slot, or do not.
-    pub fn handle_pushed(&mut self, slot: u16, over: &Over) {
+    pub(crate) fn handle_pushed(&mut self, slot: u16, over: &Over) {
         let blocking = over.blocking();
         self.end(
             slot,
@@ -248,7 +253,7 @@ impl Slots {
     }
 
     /// The sentinels have fenced a held slot, or have not.
-    pub fn handle_fenced(&mut self, slot: u16, result: Result<(), String>) {
+    pub(crate) fn handle_fenced(&mut self, slot: u16, result: Result<(), String>) {
         let result =
             result.map_err(|why| format!("{why}; the migration continues by itself when they do"));
         self.end(
@@ -258,7 +263,7 @@ impl Slots {
     }
 
     /// A server has done its part, or has not.
-    pub fn handle(&mut self, slot: u16, answer: Answer) {
+    pub(super) fn handle(&mut self, slot: u16, answer: Answer) {
         let outcome = match answer {
             Answer::Slot(outcome) => outcome,
             Answer::Stored(_)

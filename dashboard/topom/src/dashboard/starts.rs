@@ -21,7 +21,7 @@ const FILL_MAX: Duration = Duration::from_millis(3500);
 
 /// Who wants a proxy to be started.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Wisher {
+pub(crate) enum Wisher {
     /// A request.
     Ticket(Ticket),
     /// The health check, which found that the proxy has restarted.
@@ -52,7 +52,7 @@ struct Start {
 
 /// All proxies that are being started.
 #[derive(Debug, Default)]
-pub struct Starts {
+pub(crate) struct Starts {
     last: u64,
     of: BTreeMap<u64, Start>,
     /// Proxies whose health waits for the end of the start.
@@ -64,7 +64,7 @@ pub struct Starts {
 impl Starts {
     /// Registers the proxy at an address, and starts it. One that is known already is refused if it
     /// should be new.
-    pub fn register(
+    pub(super) fn register(
         &mut self,
         cx: &mut Context,
         (wisher, audit): (Wisher, Audit),
@@ -86,7 +86,7 @@ impl Starts {
     }
 
     /// Starts a proxy on record.
-    pub fn start(&mut self, cx: &mut Context, ticket: Ticket, audit: Audit, token: &str) {
+    pub(super) fn start(&mut self, cx: &mut Context, ticket: Ticket, audit: Audit, token: &str) {
         if let Err(refusal) = cx.records.cluster().proxy(token) {
             let outcome = Err(refusal.to_string());
             return cx.calls.reply(ticket, Reply::Done(outcome));
@@ -105,17 +105,17 @@ impl Starts {
     }
 
     /// The proxies that were started because they took no clients, or could not be.
-    pub fn take_ended(&mut self) -> Vec<String> {
+    pub(crate) fn take_ended(&mut self) -> Vec<String> {
         std::mem::take(&mut self.ended)
     }
 
     /// Returns the proxies whose start has failed after they received their slots.
-    pub fn take_interrupted(&mut self) -> Vec<String> {
+    pub(crate) fn take_interrupted(&mut self) -> Vec<String> {
         std::mem::take(&mut self.interrupted)
     }
 
     /// A call has ended.
-    pub fn handle(&mut self, cx: &mut Context, id: u64, answer: Answer) {
+    pub(super) fn handle(&mut self, cx: &mut Context, id: u64, answer: Answer) {
         let Some(start) = self.of.get_mut(&id) else {
             return;
         };
@@ -155,7 +155,12 @@ impl Starts {
     }
 
     /// The record is stored, or is not.
-    pub fn handle_stored(&mut self, cx: &mut Context, id: u64, outcome: Result<View, EditError>) {
+    pub(crate) fn handle_stored(
+        &mut self,
+        cx: &mut Context,
+        id: u64,
+        outcome: Result<View, EditError>,
+    ) {
         match outcome {
             Ok(view) => self.fill(cx, id, &view),
             Err(error) => self.end(cx, id, Err(error.to_string())),
@@ -163,7 +168,7 @@ impl Starts {
     }
 
     /// The proxy holds all slots, or does not.
-    pub fn handle_filled(&mut self, cx: &mut Context, id: u64, over: &Over) {
+    pub(crate) fn handle_filled(&mut self, cx: &mut Context, id: u64, over: &Over) {
         let Some(start) = self.of.get_mut(&id) else {
             return;
         };
@@ -227,7 +232,7 @@ impl Starts {
     }
 
     /// Ends a start with this result.
-    pub fn end(&mut self, cx: &mut Context, id: u64, outcome: Result<(), String>) {
+    pub(super) fn end(&mut self, cx: &mut Context, id: u64, outcome: Result<(), String>) {
         let Some(start) = self.of.remove(&id) else {
             return;
         };

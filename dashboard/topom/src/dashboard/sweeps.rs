@@ -25,7 +25,7 @@ const LATE_MAX: Duration = Duration::from_secs(2);
 /// How long a server may take to close the connections of such proxies.
 const DISCONNECT_MAX: Duration = Duration::from_secs(5);
 /// How long a server may take until it was searched for keys.
-pub const SWEEP_MAX: Duration = Duration::from_secs(6 * 3600);
+pub(crate) const SWEEP_MAX: Duration = Duration::from_secs(6 * 3600);
 
 #[derive(Debug)]
 struct Unproven {
@@ -37,7 +37,7 @@ struct Unproven {
 
 /// The sweeps that have not begun.
 #[derive(Debug, Default)]
-pub struct Sweeps {
+pub(super) struct Sweeps {
     unproven: BTreeMap<u16, Unproven>,
     /// The snapshot of each slot's last hold in this term.
     holds: BTreeMap<u16, u64>,
@@ -53,7 +53,7 @@ pub struct Sweeps {
 
 impl Sweeps {
     /// Records a step of a migration that is stored in `view`.
-    pub fn handle_stored(&mut self, slot: u16, act: Act, view: &View) {
+    pub(crate) fn handle_stored(&mut self, slot: u16, act: Act, view: &View) {
         if act == Act::Hold {
             self.holds.insert(slot, view.revision);
         } else if act == Act::Flip {
@@ -62,12 +62,12 @@ impl Sweeps {
     }
 
     /// Records that the target of a slot was found without keys of it.
-    pub fn handle_empty(&mut self, slot: u16) {
+    pub(crate) fn handle_empty(&mut self, slot: u16) {
         self.own.insert(slot);
     }
 
     /// Requests the deletion of the keys of a slot at a server.
-    pub fn begin(&mut self, cx: &Context, slot: u16, server: String) {
+    pub(super) fn begin(&mut self, cx: &Context, slot: u16, server: String) {
         let cluster = cx.records.cluster();
         let flip = self.flips.get(&slot).copied();
         let mark = cluster.slot_actions().mark(slot);
@@ -80,7 +80,7 @@ impl Sweeps {
     }
 
     /// Continues the sweeps that have their proof. Returns the slots whose sweeps have failed.
-    pub fn run(&mut self, cx: &mut Context, witnesses: &Witnesses) -> Vec<(u16, String)> {
+    pub(super) fn run(&mut self, cx: &mut Context, witnesses: &Witnesses) -> Vec<(u16, String)> {
         for (slot, sweep) in std::mem::take(&mut self.unproven) {
             let is_permitted = witnesses.permit_sweep(cx.records.cluster(), sweep.version);
             if !is_permitted && cx.now < sweep.until {
@@ -102,12 +102,18 @@ impl Sweeps {
     }
 
     /// Returns when [`Sweeps::run`] must be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         self.unproven.values().map(|it| it.until).min()
     }
 
     /// Handles the result of [`Call::CheckSweep`].
-    pub fn handle_checked(&mut self, cx: &mut Context, slot: u16, server: String, answer: Answer) {
+    pub(crate) fn handle_checked(
+        &mut self,
+        cx: &mut Context,
+        slot: u16,
+        server: String,
+        answer: Answer,
+    ) {
         match answer.of_order() {
             Ok(()) => self.wait_for_proxies(cx, slot, server),
             Err(why) => self.failed.push((slot, why)),
@@ -128,7 +134,7 @@ impl Sweeps {
     }
 
     /// Disconnects the proxies that missed the hold of a slot from its old owner, then sweeps it.
-    pub fn disconnect(&mut self, cx: &mut Context, slot: u16, server: String, over: Over) {
+    pub(crate) fn disconnect(&mut self, cx: &mut Context, slot: u16, server: String, over: Over) {
         let tokens: Vec<String> = over.behind.into_iter().map(|it| it.token).collect();
         if tokens.is_empty() {
             return sweep(cx, slot, server);
@@ -148,7 +154,7 @@ impl Sweeps {
     }
 
     /// Handles the result of [`Sweeps::disconnect`].
-    pub fn handle_disconnected(
+    pub(crate) fn handle_disconnected(
         &mut self,
         cx: &mut Context,
         of: &(String, Vec<String>),

@@ -18,7 +18,7 @@ const ORDER_MAX: Duration = Duration::from_secs(10);
 
 /// The queue.
 #[derive(Debug)]
-pub struct Syncs {
+pub(crate) struct Syncs {
     queue: SyncQueue,
     /// The revision of the records that was last checked.
     revision: u64,
@@ -26,7 +26,7 @@ pub struct Syncs {
 
 impl Syncs {
     /// Creates a queue with at most `parallel` commands in flight.
-    pub fn new(parallel: usize) -> Self {
+    pub(super) fn new(parallel: usize) -> Self {
         Self {
             queue: SyncQueue::new(parallel),
             revision: 0,
@@ -34,7 +34,7 @@ impl Syncs {
     }
 
     /// Sends the commands that are due. Returns false if there was none.
-    pub fn run(&mut self, cx: &mut Context) -> bool {
+    pub(super) fn run(&mut self, cx: &mut Context) -> bool {
         let view = cx.records.view().clone();
         let is_due = self.queue.poll_timeout().is_some_and(|at| at <= cx.now);
         if view.revision != self.revision || is_due {
@@ -65,12 +65,12 @@ impl Syncs {
     }
 
     /// When to call [`Syncs::run`] at the latest.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         self.queue.poll_timeout()
     }
 
     /// A step is stored, or is not.
-    pub fn handle_stored(
+    pub(crate) fn handle_stored(
         &mut self,
         cx: &mut Context,
         server: &str,
@@ -86,7 +86,7 @@ impl Syncs {
     }
 
     /// A server took the order, or did not.
-    pub fn handle(&mut self, server: &str, answer: Answer) {
+    pub(super) fn handle(&mut self, server: &str, answer: Answer) {
         self.queue.handle_ordered(server, answer.of_order().is_ok());
         self.schedule_check();
     }

@@ -103,7 +103,7 @@ pub enum Confirmation {
 
 /// The testimonies of one term.
 #[derive(Debug)]
-pub struct Witnesses {
+pub(super) struct Witnesses {
     /// The id for a product that has none. Without it no stamp is kept or checked.
     new_id: Option<ProductId>,
     trust: Trust,
@@ -129,7 +129,7 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    pub fn new(now: Time, cluster: &Cluster, new_id: Option<ProductId>) -> Self {
+    pub(super) fn new(now: Time, cluster: &Cluster, new_id: Option<ProductId>) -> Self {
         Self {
             new_id,
             trust: new_id.map_or(Trust::Trusted, |_| Trust::Checking),
@@ -147,7 +147,7 @@ impl Witnesses {
         }
     }
 
-    pub const fn trust(&self) -> &Trust {
+    pub(super) const fn trust(&self) -> &Trust {
         &self.trust
     }
 
@@ -155,16 +155,16 @@ impl Witnesses {
     ///
     /// A floor precedes its flip, so records from before that flip would pass it in a new term.
     /// Only the sentinels that have granted leases since then can reveal such records.
-    pub const fn permit_slots(&self) -> bool {
+    pub(crate) const fn permit_slots(&self) -> bool {
         matches!(self.confirmation, Confirmation::Complete)
     }
 
-    pub const fn confirmation(&self) -> Confirmation {
+    pub(super) const fn confirmation(&self) -> Confirmation {
         self.confirmation
     }
 
     /// Handles what a witness has shown.
-    pub fn handle(&mut self, cx: &Context, testimony: Testimony) {
+    pub(super) fn handle(&mut self, cx: &Context, testimony: Testimony) {
         let Testimony {
             witness,
             stamp,
@@ -184,12 +184,12 @@ impl Witnesses {
     }
 
     /// Handles the highest floor of a sentinel.
-    pub fn handle_floor(&mut self, sentinel: String, floor: Revision) {
+    pub(crate) fn handle_floor(&mut self, sentinel: String, floor: Revision) {
         self.first_floors.entry(sentinel).or_insert(floor);
     }
 
     /// Handles the poll of a proxy on record.
-    pub fn handle_poll(&mut self, cx: &mut Context, token: &str, answer: &Answer) {
+    pub(crate) fn handle_poll(&mut self, cx: &mut Context, token: &str, answer: &Answer) {
         let record = cx.proxies.record(token).filter(|_| self.new_id.is_some());
         let Some(proxy) = record.cloned() else {
             return;
@@ -219,7 +219,7 @@ impl Witnesses {
     }
 
     /// Handles the slots of a proxy of Codis 3.2.
-    pub fn handle_routes(&mut self, cx: &Context, token: String, answer: Answer) {
+    pub(crate) fn handle_routes(&mut self, cx: &Context, token: String, answer: Answer) {
         if let (Ok(ProxyAnswer::Slots(slots)), Some(proxy)) =
             (answer.of_proxy(), cx.proxies.record(&token))
             && self.trust == Trust::Checking
@@ -231,14 +231,14 @@ impl Witnesses {
     }
 
     /// Forgets all objections, after a repair of the records.
-    pub fn handle_recovered(&mut self, by_operator: bool) {
+    pub(crate) fn handle_recovered(&mut self, by_operator: bool) {
         self.known.clear();
         (self.newer, self.highest) = (None, 0);
         (self.is_repaired, self.by_operator) = (true, by_operator);
     }
 
     /// Returns true if the records have gone back or were recovered since the last verdict.
-    pub fn are_replaced(&self, cluster: &Cluster) -> bool {
+    pub(crate) fn are_replaced(&self, cluster: &Cluster) -> bool {
         cluster.stamp().version < self.highest || self.are_recovered(cluster)
     }
 
@@ -248,7 +248,7 @@ impl Witnesses {
     }
 
     /// Updates the verdict.
-    pub fn run(&mut self, cx: &mut Context) {
+    pub(super) fn run(&mut self, cx: &mut Context) {
         let Some(new_id) = self.new_id else {
             return;
         };
@@ -321,7 +321,7 @@ impl Witnesses {
     }
 
     /// Returns when [`Witnesses::run`] must be called next.
-    pub fn poll_timeout(&self, now: Time) -> Option<Time> {
+    pub(super) fn poll_timeout(&self, now: Time) -> Option<Time> {
         match self.trust {
             Trust::Checking => Some(self.check_until),
             Trust::Trusted => None,
@@ -334,14 +334,14 @@ impl Witnesses {
 
     /// Returns true if a sweep may rely on the records of `version`. With leases, a majority must
     /// have stored it, so that no later leader can route to the swept group by older records.
-    pub fn permit_sweep(&self, cluster: &Cluster, version: u64) -> bool {
+    pub(crate) fn permit_sweep(&self, cluster: &Cluster, version: u64) -> bool {
         let has_stored = |known: &Known| known.stored.is_none_or(|stored| stored >= version);
         !cluster.fence().leases || self.new_id.is_none() || self.most_agree(cluster, has_stored)
     }
 
     /// Returns true if no witness would know of a later change of owner. Only the keys themselves
     /// can then show that a sweep deletes an outdated copy.
-    pub fn need_key_check(&self, cluster: &Cluster) -> bool {
+    pub(crate) fn need_key_check(&self, cluster: &Cluster) -> bool {
         let is_witnessed = if cluster.fence().leases {
             self.most_agree(cluster, |known| known.had_version)
         } else {

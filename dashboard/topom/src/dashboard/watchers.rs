@@ -48,7 +48,7 @@ struct Peer {
 
 /// All of them.
 #[derive(Debug, Default)]
-pub struct Watchers {
+pub(crate) struct Watchers {
     /// By token and admin address.
     proxies: BTreeMap<(String, String), Peer>,
     /// By address: those that are still to forget the product.
@@ -65,7 +65,7 @@ pub struct Watchers {
 
 impl Watchers {
     /// Makes the calls that are due, and clears the mark when it can go.
-    pub fn run(&mut self, cx: &mut Context, is_confirmed: bool) {
+    pub(super) fn run(&mut self, cx: &mut Context, is_confirmed: bool) {
         let view = cx.records.view().clone();
         self.confirmed = is_confirmed.then(|| self.confirmed.unwrap_or(view.revision));
         let is_due = self.poll_timeout(&view.cluster);
@@ -129,7 +129,7 @@ impl Watchers {
     }
 
     /// Sends the list to a proxy again: the process that accepted it may have ended.
-    pub fn resend(&mut self, token: &str) {
+    pub(super) fn resend(&mut self, token: &str) {
         for (_, peer) in self.proxies.iter_mut().filter(|(key, _)| key.0 == token) {
             peer.taken = None;
         }
@@ -149,7 +149,7 @@ impl Watchers {
     }
 
     /// When to call [`Watchers::run`] at the latest.
-    pub fn poll_timeout(&self, cluster: &Cluster) -> Option<Time> {
+    pub(super) fn poll_timeout(&self, cluster: &Cluster) -> Option<Time> {
         let servers = Some(&cluster.sentinel().servers);
         let late = |peer: &&Peer| peer.taken.as_ref() != servers;
         let proxies = self.proxies.values().filter(late);
@@ -159,13 +159,18 @@ impl Watchers {
     }
 
     /// A sentinel was compared with these records.
-    pub fn handle_sync_status(&mut self, sentinel: String, revision: u64, status: SyncStatus) {
+    pub(crate) fn handle_sync_status(
+        &mut self,
+        sentinel: String,
+        revision: u64,
+        status: SyncStatus,
+    ) {
         self.sentinels.insert(sentinel, (revision, status));
         self.seen = 0;
     }
 
     /// A proxy took the list, or did not.
-    pub fn handle(&mut self, now: Time, token: &str, servers: Vec<String>, answer: Answer) {
+    pub(super) fn handle(&mut self, now: Time, token: &str, servers: Vec<String>, answer: Answer) {
         self.seen = 0;
         let mut proxies = self.proxies.iter_mut();
         let Some((_, peer)) = proxies.find(|((known, _), _)| known == token) else {
@@ -182,7 +187,7 @@ impl Watchers {
     }
 
     /// A sentinel that left has forgotten the product, or has not.
-    pub fn handle_left(&mut self, cx: &mut Context, addr: &str, answer: Answer) {
+    pub(crate) fn handle_left(&mut self, cx: &mut Context, addr: &str, answer: Answer) {
         self.seen = 0;
         let Some(peer) = self.leaving.get_mut(addr) else {
             return;

@@ -53,7 +53,7 @@ pub fn mark_synced(cluster: &Cluster, id: u32) -> Edit {
 }
 
 /// Records that a proxy may have an older state of the group.
-pub fn mark_out_of_sync(cluster: &Cluster, id: u32) -> Edit {
+pub(crate) fn mark_out_of_sync(cluster: &Cluster, id: u32) -> Edit {
     mark(cluster, id, true)
 }
 

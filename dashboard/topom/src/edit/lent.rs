@@ -48,7 +48,7 @@ pub(crate) fn all_lent(cluster: &Cluster, group: u32) -> GroupTopology {
 }
 
 /// Stores the servers' original values. A value that is already stored is older, and is kept.
-pub fn lend(
+pub(crate) fn lend(
     cluster: &Cluster,
     group: u32,
     what: Lent,
@@ -64,7 +64,13 @@ pub fn lend(
 }
 
 /// Removes the stored values of servers whose setting has been restored.
-pub fn give_back(cluster: &Cluster, group: u32, what: Lent, servers: &[String], at: &str) -> Edit {
+pub(crate) fn give_back(
+    cluster: &Cluster,
+    group: u32,
+    what: Lent,
+    servers: &[String],
+    at: &str,
+) -> Edit {
     store(cluster, group, at, |held| {
         what.of(held).retain(|addr, _| !servers.contains(addr));
     })

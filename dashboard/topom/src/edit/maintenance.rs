@@ -85,7 +85,11 @@ pub fn note_restore(cluster: &Cluster, restored: Restored) -> Vec<Change> {
 
 /// Removes the pauses that have ended by `now` or whose group is gone, and the acknowledgements of
 /// the findings that have `ended`.
-pub fn expire_maintenance(cluster: &Cluster, now: i64, ended: &BTreeSet<String>) -> Vec<Change> {
+pub(crate) fn expire_maintenance(
+    cluster: &Cluster,
+    now: i64,
+    ended: &BTreeSet<String>,
+) -> Vec<Change> {
     changed(cluster, |record| {
         let lasts =
             |group: &u32, pause: &mut Pause| now < pause.until && cluster.group(*group).is_ok();

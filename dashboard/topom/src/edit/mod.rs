@@ -20,15 +20,19 @@ pub use actions::{
     cancel_action, cancel_range, create_action, create_range, create_some, queue_all,
     remove_action, set_disabled, set_interval,
 };
-pub use description::{DescriptionRefusal, replace_description};
-pub use groups::{create_group, group_id, mark_out_of_sync, mark_synced, remove_group};
-pub use lent::{Lent, give_back, lend, lent};
+pub(crate) use description::DescriptionRefusal;
+pub use description::replace_description;
+pub(crate) use groups::mark_out_of_sync;
+pub use groups::{create_group, group_id, mark_synced, remove_group};
+pub use lent::{Lent, lent};
+pub(crate) use lent::{give_back, lend};
+pub(crate) use maintenance::expire_maintenance;
 pub use maintenance::{
-    acknowledge, drain_host, expire_maintenance, follow_backup, note_backup, note_restore,
-    pause_failover,
+    acknowledge, drain_host, follow_backup, note_backup, note_restore, pause_failover,
 };
 pub use placement::{add_spare, remove_spare, set_zone};
-pub use proxies::{Newcomers, create_proxy, keep_proxy, leave_proxy, online_proxy, remove_proxy};
+pub use proxies::{Newcomers, create_proxy, online_proxy, remove_proxy};
+pub(crate) use proxies::{keep_proxy, leave_proxy};
 pub use sentinels::{add_sentinel, mark_sentinels, remove_sentinel, sentinel_left};
 pub use servers::{
     add_server, check_add_server, remove_server, replica_groups, replica_groups_all,

@@ -89,7 +89,7 @@ impl Newcomers {
 
 /// Records that a proxy is about to be shut down and then removed; with `force`, even if it does
 /// not answer.
-pub fn leave_proxy(cluster: &Cluster, token: &str, force: bool) -> Edit {
+pub(crate) fn leave_proxy(cluster: &Cluster, token: &str, force: bool) -> Edit {
     let proxy = cluster.proxy(token)?;
     let mut leaving = cluster.leaving_proxies().clone();
     if leaving.proxies.insert(proxy.token.clone(), force) == Some(force) {
@@ -99,7 +99,7 @@ pub fn leave_proxy(cluster: &Cluster, token: &str, force: bool) -> Edit {
 }
 
 /// Cancels the removal of a proxy.
-pub fn keep_proxy(cluster: &Cluster, token: &str) -> Edit {
+pub(crate) fn keep_proxy(cluster: &Cluster, token: &str) -> Edit {
     Ok(without_leaving(cluster, token).into_iter().collect())
 }
 

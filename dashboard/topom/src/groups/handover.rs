@@ -32,7 +32,7 @@ const WAIT_STOCK: Duration = Duration::from_secs(30);
 
 /// How one of our sentinels is to promote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Manner {
+pub(crate) enum Manner {
     /// The master hands over by itself.
     Coordinated,
     /// The candidate is promoted, and the master is made its replica.
@@ -41,7 +41,7 @@ pub enum Manner {
 
 /// A sentinel's reply to the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub(crate) enum Answer {
     /// It does it.
     Taken,
     /// Its master cannot hand over by itself.
@@ -54,7 +54,7 @@ pub enum Answer {
 
 /// What the shell must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Send the order to this sentinel, then call [`Handover::handle_answer`].
     Order {
         /// Its address.
@@ -74,7 +74,7 @@ pub enum Effect {
 
 /// Why the candidate is not master.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// No sentinel took the order.
     #[error("no sentinel accepted the request to promote server-[{server}]: {reasons}")]
     Refused {
@@ -115,7 +115,7 @@ enum State {
 
 /// A promotion in progress.
 #[derive(Debug)]
-pub struct Handover {
+pub(crate) struct Handover {
     group: u32,
     candidate: String,
     before: Epoch,
@@ -133,7 +133,7 @@ impl Handover {
     /// Starts a promotion, when the records allow it. A master that does not answer cannot hand
     /// over, so a `manner` is given. Sentinels that are `quiet`, as far as is known, are asked
     /// last: each would keep the caller waiting.
-    pub fn start(
+    pub(crate) fn start(
         cluster: &Cluster,
         group: u32,
         candidate: &str,
@@ -147,7 +147,7 @@ impl Handover {
 
     /// Like [`Self::start`], also while slots move. For a master that is dead: the moves wait for
     /// its successor, as in any failover.
-    pub fn start_forced(
+    pub(crate) fn start_forced(
         cluster: &Cluster,
         group: u32,
         candidate: &str,
@@ -180,7 +180,13 @@ impl Handover {
     }
 
     /// Handles a sentinel's reply to the command.
-    pub fn handle_answer(&mut self, now: Time, sentinel: &str, manner: Manner, answer: Answer) {
+    pub(crate) fn handle_answer(
+        &mut self,
+        now: Time,
+        sentinel: &str,
+        manner: Manner,
+        answer: Answer,
+    ) {
         if self.state != State::Ordering {
             return;
         }
@@ -202,7 +208,7 @@ impl Handover {
     }
 
     /// Whether a stock sentinel took the order, and if none did, why.
-    pub fn handle_chosen(&mut self, now: Time, chosen: Result<(), String>) {
+    pub(crate) fn handle_chosen(&mut self, now: Time, chosen: Result<(), String>) {
         if self.state != State::Choosing {
             return;
         }
@@ -216,7 +222,7 @@ impl Handover {
     }
 
     /// The cluster changed, perhaps by the pair that is waited for.
-    pub fn handle_cluster(&mut self, cluster: &Cluster) {
+    pub(crate) fn handle_cluster(&mut self, cluster: &Cluster) {
         if self.state == State::Done || cluster.epoch(self.group) <= self.before {
             return;
         }
@@ -236,7 +242,7 @@ impl Handover {
     }
 
     /// Fails the promotion if the new master was not adopted in time.
-    pub fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
         if let State::Waiting { until, within } = self.state
             && until <= now
         {
@@ -248,7 +254,7 @@ impl Handover {
     }
 
     /// When to call [`Handover::handle_timeout`].
-    pub const fn poll_timeout(&self) -> Option<Time> {
+    pub(crate) const fn poll_timeout(&self) -> Option<Time> {
         match self.state {
             State::Waiting { until, .. } => Some(until),
             State::Ordering | State::Choosing | State::Done => None,
@@ -256,7 +262,7 @@ impl Handover {
     }
 
     /// The next thing to do.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
@@ -301,7 +307,10 @@ impl Handover {
 
 /// The priorities to set so that a sentinel prefers the candidate to all other replicas; empty when
 /// it does already. The lowest one is preferred, and one with 0 is never promoted.
-pub fn preference(candidate: &str, replicas: &BTreeMap<String, u32>) -> BTreeMap<String, u32> {
+pub(crate) fn preference(
+    candidate: &str,
+    replicas: &BTreeMap<String, u32>,
+) -> BTreeMap<String, u32> {
     let own = replicas.get(candidate).copied().unwrap_or(0);
     let others = || replicas.iter().filter(|(addr, _)| *addr != candidate);
     let rival = others().map(|(_, at)| *at).filter(|at| *at > 0).min();

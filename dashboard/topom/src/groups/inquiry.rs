@@ -14,9 +14,9 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 /// How long the candidate may take to catch up while its slots are held.
-pub const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+pub(crate) const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 /// How often offsets are compared.
-pub const CATCH_UP_EVERY: Duration = Duration::from_millis(10);
+pub(crate) const CATCH_UP_EVERY: Duration = Duration::from_millis(10);
 
 /// What a server showed when it was asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ enum State {
 
 /// One question, which may take several answers.
 #[derive(Debug)]
-pub struct Inquiry {
+pub(crate) struct Inquiry {
     question: Question,
     candidate: String,
     master: String,
@@ -105,18 +105,18 @@ impl Inquiry {
     /// Whether a server may take a write from a proxy. It does not when its host refuses the
     /// connection. One that only does not answer may answer proxies, unless the caller of the
     /// promotion gave `force`, which says that it is dead.
-    pub fn may_write(server: &str, silent: Silent) -> Self {
+    pub(crate) fn may_write(server: &str, silent: Silent) -> Self {
         Self::new(Question::MayWrite, server, server, silent)
     }
 
     /// Whether the candidate is alive and has been a replica of the master, and whether the link
     /// between them is up if the master lives.
-    pub fn fits(candidate: &str, master: &str, silent: Silent) -> Self {
+    pub(crate) fn fits(candidate: &str, master: &str, silent: Silent) -> Self {
         Self::new(Question::Fits, candidate, master, silent)
     }
 
     /// Whether the candidate has all that the master has, within [`CATCH_UP_MAX`].
-    pub fn has_all(now: Time, candidate: &str, master: &str, silent: Silent) -> Self {
+    pub(crate) fn has_all(now: Time, candidate: &str, master: &str, silent: Silent) -> Self {
         let until = now + CATCH_UP_MAX;
         Self::new(Question::HasAll { until }, candidate, master, silent)
     }
@@ -135,12 +135,12 @@ impl Inquiry {
     }
 
     /// The master that it is about.
-    pub fn master(&self) -> &str {
+    pub(crate) fn master(&self) -> &str {
         &self.master
     }
 
     /// The server that was asked has answered, or has not.
-    pub fn handle_answer(&mut self, now: Time, answer: ServerState) {
+    pub(crate) fn handle_answer(&mut self, now: Time, answer: ServerState) {
         match std::mem::replace(&mut self.state, State::Over) {
             State::AskingMaster => self.handle_master(answer),
             State::AskingCandidate { master } => match self.verdict(now, &master, answer) {
@@ -155,7 +155,7 @@ impl Inquiry {
     }
 
     /// Asks again once it is time.
-    pub fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
         if let State::Resting { until } = self.state
             && until <= now
         {
@@ -164,7 +164,7 @@ impl Inquiry {
     }
 
     /// When to call [`Inquiry::handle_timeout`].
-    pub const fn poll_timeout(&self) -> Option<Time> {
+    pub(crate) const fn poll_timeout(&self) -> Option<Time> {
         match self.state {
             State::Resting { until } => Some(until),
             State::AskingMaster | State::AskingCandidate { .. } | State::Over => None,
@@ -172,7 +172,7 @@ impl Inquiry {
     }
 
     /// The next thing to do.
-    pub const fn poll_effect(&mut self) -> Option<Effect> {
+    pub(crate) const fn poll_effect(&mut self) -> Option<Effect> {
         self.effect.take()
     }
 

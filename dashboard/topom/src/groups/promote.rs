@@ -29,7 +29,7 @@ use codis_core::model::{ActionState, Group};
 
 use crate::{Cluster, Refusal};
 
-pub use step::Step;
+pub(crate) use step::Step;
 pub(crate) use step::no_migration;
 
 /// What the shell must do. One effect is out at a time; its result is the next input.
@@ -264,7 +264,7 @@ impl Promotion {
     }
 
     /// The server that the next effect makes a master, if it does.
-    pub fn promotes_next(&self) -> Option<&str> {
+    pub(crate) fn promotes_next(&self) -> Option<&str> {
         matches!(self.effects.front(), Some(Effect::Promote { .. })).then_some(&self.candidate)
     }
 

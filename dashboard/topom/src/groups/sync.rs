@@ -24,7 +24,7 @@ const RETRY: Duration = Duration::from_secs(5);
 
 /// An action for the shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Store the step, then call [`SyncQueue::handle_stored`].
     Store(Step),
     /// Make `server` replicate `master`, then call [`SyncQueue::handle_ordered`]. Several may be in
@@ -39,7 +39,7 @@ pub enum Effect {
 
 /// A state change of one server's sync action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub(crate) struct Step {
     /// The server's address.
     pub server: String,
     /// The new state.
@@ -48,7 +48,7 @@ pub struct Step {
 
 impl Step {
     /// Returns the changes of the records, or a refusal if the action has changed meanwhile.
-    pub fn edit(&self, cluster: &Cluster) -> Edit {
+    pub(crate) fn edit(&self, cluster: &Cluster) -> Edit {
         let (group, at) = crate::edit::server(cluster, &self.server)?;
         let held = group.servers[at].action.state;
         let legal = match self.state {
@@ -93,7 +93,7 @@ struct Run {
 
 /// Runs the sync actions. The queue itself is in the records.
 #[derive(Debug)]
-pub struct SyncQueue {
+pub(crate) struct SyncQueue {
     parallel: usize,
     runs: BTreeMap<String, Run>,
     effects: VecDeque<Effect>,
@@ -101,7 +101,7 @@ pub struct SyncQueue {
 
 impl SyncQueue {
     /// Creates a queue that runs up to `parallel` actions at a time, and at least one.
-    pub fn new(parallel: usize) -> Self {
+    pub(crate) fn new(parallel: usize) -> Self {
         Self {
             parallel: parallel.max(1),
             runs: BTreeMap::new(),
@@ -110,7 +110,7 @@ impl SyncQueue {
     }
 
     /// Starts as many actions as the limit allows.
-    pub fn handle_cluster(&mut self, now: Time, cluster: &Cluster) {
+    pub(crate) fn handle_cluster(&mut self, now: Time, cluster: &Cluster) {
         self.handle_timeout(now);
         while self.runs.len() < self.parallel {
             let Some((group, server)) = self.next(cluster) else {
@@ -129,7 +129,7 @@ impl SyncQueue {
     }
 
     /// Handles the result of a server's [`Effect::Store`].
-    pub fn handle_stored(&mut self, now: Time, cluster: &Cluster, server: &str, ok: bool) {
+    pub(crate) fn handle_stored(&mut self, now: Time, cluster: &Cluster, server: &str, ok: bool) {
         let Some(run) = self.runs.get_mut(server) else {
             return;
         };
@@ -156,7 +156,7 @@ impl SyncQueue {
     }
 
     /// Handles the result of a server's [`Effect::Order`].
-    pub fn handle_ordered(&mut self, server: &str, ok: bool) {
+    pub(crate) fn handle_ordered(&mut self, server: &str, ok: bool) {
         let Some(run) = self.runs.get_mut(server) else {
             return;
         };
@@ -176,13 +176,13 @@ impl SyncQueue {
     }
 
     /// Makes the actions whose retry delay has elapsed eligible again.
-    pub fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
         self.runs
             .retain(|_, run| !matches!(run.stage, Stage::Waiting { until } if until <= now));
     }
 
     /// Returns when [`SyncQueue::handle_timeout`] must be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
         let until = |run: &Run| match run.stage {
             Stage::Waiting { until } => Some(until),
             Stage::Starting | Stage::Ordering | Stage::Ending => None,
@@ -191,7 +191,7 @@ impl SyncQueue {
     }
 
     /// Returns the next effect.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 

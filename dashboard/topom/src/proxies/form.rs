@@ -49,7 +49,7 @@ impl Viewer {
 
 /// Returns the IP addresses of the host names of servers that proxies may read from. Returns `None`
 /// if there is no such server; then all proxies receive the same forms.
-pub fn resolved(
+pub(crate) fn resolved(
     cluster: &Cluster,
     names: &BTreeMap<String, IpAddr>,
 ) -> Option<BTreeMap<String, IpAddr>> {
@@ -156,7 +156,7 @@ fn routed(cluster: &Cluster, slot: &SlotMapping, viewer: Option<&Viewer>) -> Slo
 
 /// Returns the groups that may receive the requests of a slot, consistent with [`one`]. The lock of
 /// a promotion is ignored, because it changes no owner.
-pub fn route(cluster: &Cluster, slot: &SlotMapping) -> Route {
+pub(crate) fn route(cluster: &Cluster, slot: &SlotMapping) -> Route {
     if cluster.is_all_held() {
         return Route::CLOSED;
     }

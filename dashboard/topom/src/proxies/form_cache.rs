@@ -42,7 +42,7 @@ impl Forms {
     }
 
     /// Creates a cache of only the first `slots` slots, which is enough for a simulation.
-    pub const fn of_first(slots: usize, method: u8) -> Self {
+    pub(crate) const fn of_first(slots: usize, method: u8) -> Self {
         Self {
             method,
             slots,

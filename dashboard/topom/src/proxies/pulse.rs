@@ -18,7 +18,7 @@ use codis_core::time::Time;
 /// A response that takes longer than this triggers a probe.
 pub const LATE: Duration = Duration::from_millis(300);
 /// How long a kernel may take to accept the connection of a probe.
-pub const ACCEPT_MAX: Duration = Duration::from_millis(300);
+pub(crate) const ACCEPT_MAX: Duration = Duration::from_millis(300);
 
 /// Whether a proxy with outdated routes can serve clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ impl Pulse {
 
     /// Handles the proxy's statistics. Returns the stall count for which its fence must be lifted
     /// once it has the newest routes.
-    pub fn handle_stats(&mut self, stall_fence: bool, stalls: u64) -> Option<u64> {
+    pub(crate) fn handle_stats(&mut self, stall_fence: bool, stalls: u64) -> Option<u64> {
         self.handle(CallResult::Answer);
         if !stall_fence {
             self.lifted = None;
@@ -110,12 +110,12 @@ impl Pulse {
     }
 
     /// Records that the proxy has lifted its fence, which is armed from now on.
-    pub const fn handle_lifted(&mut self, stalls: u64) {
+    pub(crate) const fn handle_lifted(&mut self, stalls: u64) {
         self.lifted = Some(stalls);
     }
 
     /// Records that the proxy's kernel has accepted a probe that was sent at `sent`.
-    pub const fn handle_probe(&mut self, sent: Time) {
+    pub(crate) const fn handle_probe(&mut self, sent: Time) {
         self.probe = Some(Probe {
             sent,
             is_silence: false,
@@ -131,12 +131,12 @@ impl Pulse {
     }
 
     /// Discards the probe that was sent at `sent`, which no longer proves anything.
-    pub fn handle_probe_lost(&mut self, sent: Time) {
+    pub(crate) fn handle_probe_lost(&mut self, sent: Time) {
         self.probe.take_if(|probe| probe.sent == sent);
     }
 
     /// Returns true if a valid probe is in flight.
-    pub const fn has_probe(&self) -> bool {
+    pub(crate) const fn has_probe(&self) -> bool {
         self.probe.is_some()
     }
 
@@ -146,7 +146,7 @@ impl Pulse {
     }
 
     /// Returns the proxy's current liveness.
-    pub fn liveness(&self, now: Time) -> Liveness {
+    pub(crate) fn liveness(&self, now: Time) -> Liveness {
         match self.probe {
             _ if self.refused => Liveness::Gone,
             Some(Probe { sent, is_silence }) if is_silence && self.lifted.is_some() => {

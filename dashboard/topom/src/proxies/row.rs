@@ -51,14 +51,14 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 /// The interval between looks.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// The most fills in flight.
-pub const FLIGHTS_MAX: usize = 8;
+pub(crate) const FLIGHTS_MAX: usize = 8;
 /// The most fills in flight to a proxy whose last call failed: enough to try new slots, and few
 /// enough not to pile up at a stopped process.
-pub const FLIGHTS_FAILING_MAX: usize = 2;
+pub(crate) const FLIGHTS_FAILING_MAX: usize = 2;
 
 /// An action for the shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Read the proxy's slots, then call [`Row::handle_seen`] or [`Row::handle_failure`]. If a
     /// digest shows that they equal [`Row::expected`], call [`Row::handle_unchanged`] instead.
     Look {
@@ -89,7 +89,7 @@ pub struct Status {
 
 /// The state machine that updates one proxy.
 #[derive(Debug)]
-pub struct Row {
+pub(crate) struct Row {
     wanted: Wanted,
     revision: u64,
     states: Vec<SlotState>,
@@ -111,7 +111,7 @@ pub struct Row {
 impl Row {
     /// Creates the row of a proxy whose table is unknown. Pass `open` as false while the masters
     /// are uncertain: the row then sends nothing until [`Row::handle_open`].
-    pub fn new(now: Time, open: bool, seed: u64) -> Self {
+    pub(crate) fn new(now: Time, open: bool, seed: u64) -> Self {
         Self {
             wanted: Arc::new([]),
             revision: 0,
@@ -130,7 +130,7 @@ impl Row {
     }
 
     /// Sets the forms that the proxy should hold at `revision`, indexed by slot id.
-    pub fn handle_wanted(&mut self, revision: u64, wanted: Wanted) {
+    pub(crate) fn handle_wanted(&mut self, revision: u64, wanted: Wanted) {
         let before = std::mem::replace(&mut self.wanted, wanted);
         self.states
             .resize_with(self.wanted.len(), SlotState::default);
@@ -148,13 +148,13 @@ impl Row {
     }
 
     /// Allows the row to send, now that the masters are known.
-    pub const fn handle_open(&mut self) {
+    pub(crate) const fn handle_open(&mut self) {
         self.open = true;
     }
 
     /// Records that the proxy keeps epochs. If that was not known, schedules a look to judge its
     /// slots again, and returns true.
-    pub fn handle_ours(&mut self, now: Time) -> bool {
+    pub(crate) fn handle_ours(&mut self, now: Time) -> bool {
         let news = !std::mem::replace(&mut self.epochs, true);
         if news {
             self.look_at = self.look_at.min(now);
@@ -163,12 +163,12 @@ impl Row {
     }
 
     /// Returns true if the row may send.
-    pub const fn is_open(&self) -> bool {
+    pub(crate) const fn is_open(&self) -> bool {
         self.open
     }
 
     /// Retries at once, because a caller is waiting for this row.
-    pub fn handle_nudge(&mut self, now: Time) {
+    pub(crate) fn handle_nudge(&mut self, now: Time) {
         for id in &self.lacking {
             self.states[usize::from(*id)].retry_at = None;
         }
@@ -178,7 +178,7 @@ impl Row {
     }
 
     /// Sends these slots, or all, again at once, whatever the proxy is believed to hold.
-    pub fn handle_refill(&mut self, now: Time, slots: Option<&[u16]>) {
+    pub(crate) fn handle_refill(&mut self, now: Time, slots: Option<&[u16]>) {
         let all: Vec<u16> = match slots {
             Some(slots) => slots.to_vec(),
             None => (0..self.states.len() as u16).collect(),
@@ -198,7 +198,7 @@ impl Row {
     }
 
     /// Handles the slots that a look has returned.
-    pub fn handle_seen(&mut self, now: Time, id: u64, slots: Vec<Slot>) {
+    pub(crate) fn handle_seen(&mut self, now: Time, id: u64, slots: Vec<Slot>) {
         if !self.land_look(id) {
             return;
         }
@@ -226,7 +226,7 @@ impl Row {
 
     /// Handles a look whose digest matched [`Row::expected`] as of the request. Codis 3.2 has no
     /// digest, so this proxy keeps epochs.
-    pub fn handle_unchanged(&mut self, now: Time, id: u64) {
+    pub(crate) fn handle_unchanged(&mut self, now: Time, id: u64) {
         self.epochs = true;
         if self.land_look(id) {
             self.look_succeeded(now);
@@ -235,7 +235,7 @@ impl Row {
     }
 
     /// Handles a fill that the proxy has accepted.
-    pub fn handle_filled(&mut self, now: Time, id: u64) {
+    pub(crate) fn handle_filled(&mut self, now: Time, id: u64) {
         let Some(slots) = self.flights.remove(&id) else {
             return;
         };
@@ -249,7 +249,7 @@ impl Row {
     }
 
     /// Handles a look or fill that the proxy refused or did not answer.
-    pub fn handle_failure(&mut self, now: Time, id: u64, reason: String) {
+    pub(crate) fn handle_failure(&mut self, now: Time, id: u64, reason: String) {
         let looked = self.land_look(id);
         let filled = self.flights.remove(&id);
         if !looked && filled.is_none() {
@@ -270,7 +270,7 @@ impl Row {
     }
 
     /// Returns the next effect. Call it until it returns `None`.
-    pub fn poll_effect(&mut self, now: Time) -> Option<Effect> {
+    pub(crate) fn poll_effect(&mut self, now: Time) -> Option<Effect> {
         if !self.open || self.wanted.is_empty() {
             return None;
         }
@@ -299,7 +299,7 @@ impl Row {
     }
 
     /// Returns when [`Row::poll_effect`] must be called next, unless an event comes first.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
         if !self.open || self.wanted.is_empty() {
             return None;
         }
@@ -313,13 +313,13 @@ impl Row {
     }
 
     /// Returns how up to date the proxy is.
-    pub const fn status(&self) -> &Status {
+    pub(crate) const fn status(&self) -> &Status {
         &self.status
     }
 
     /// Returns true if the proxy is known to have held these slots in their form at `revision`, or
     /// in a newer one.
-    pub fn holds(&self, slots: &[u16], revision: u64) -> bool {
+    pub(crate) fn holds(&self, slots: &[u16], revision: u64) -> bool {
         // Fast path for the usual case: a hundred rows may be checked for a thousand slots each.
         if self.lacking.is_empty() {
             let is_known = |id: &u16| usize::from(*id) < self.states.len();
@@ -331,7 +331,7 @@ impl Row {
     }
 
     /// Returns the wanted forms if the proxy is believed to hold exactly those.
-    pub fn expected(&self) -> Option<&Wanted> {
+    pub(crate) fn expected(&self) -> Option<&Wanted> {
         let as_wanted = |(state, wanted): (&SlotState, &Arc<Slot>)| state.is_exactly(wanted);
         let settled = self.lacking.is_empty() && self.flights.is_empty() && self.known;
         (settled && self.states.iter().zip(&*self.wanted).all(as_wanted)).then_some(&self.wanted)

@@ -15,7 +15,7 @@ use crate::{Change, Cluster};
 const INDEX_MAX: u16 = 255;
 
 /// Returns the change of the record that must be stored with a commit.
-pub fn follow(before: &Cluster, after: &Cluster) -> Option<Change> {
+pub(crate) fn follow(before: &Cluster, after: &Cluster) -> Option<Change> {
     let old = before.arrivals();
     let pairs = || before.slots().iter().zip(after.slots());
     let has_moved =
@@ -47,7 +47,7 @@ pub fn follow(before: &Cluster, after: &Cluster) -> Option<Change> {
 
 /// Assigns an index to each of `ids` that has none in `known`. Returns those that differ from the
 /// group's id.
-pub fn indexes(mut known: BTreeMap<u32, u16>, ids: &[u32]) -> BTreeMap<u32, u16> {
+pub(crate) fn indexes(mut known: BTreeMap<u32, u16>, ids: &[u32]) -> BTreeMap<u32, u16> {
     known.retain(|id, _| ids.contains(id));
     let mut taken: BTreeSet<u16> = known.values().copied().collect();
     for &id in ids {

@@ -17,7 +17,7 @@ use crate::records::arrivals;
 use crate::{Change, Refusal};
 
 /// The most databases that can be pinned. Each update of a proxy lists them in a header.
-pub const PINS_MAX: usize = 1024;
+pub(crate) const PINS_MAX: usize = 1024;
 
 /// Records as they were read from a store.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
@@ -225,7 +225,7 @@ impl Cluster {
 
     /// After a reload of the records, copies from `old` what the store does not have: the locks,
     /// and epochs that are higher than the stored ones.
-    pub fn keep_what_is_not_stored(&mut self, old: &Self) {
+    pub(crate) fn keep_what_is_not_stored(&mut self, old: &Self) {
         // Keep only the locks of promotions that the records show in progress. The edit that ended
         // one may have been stored although its response was lost.
         let under_way = |group: &&u32| {

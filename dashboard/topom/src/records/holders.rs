@@ -20,17 +20,17 @@ impl Holders {
     }
 
     /// Returns the holders of a slot whose keys are all in one group.
-    pub fn only(owner: u32) -> Self {
+    pub(crate) fn only(owner: u32) -> Self {
         Self::from_ids(owner, 0)
     }
 
     /// Returns the holders according to a proxy.
-    pub fn routed(slot: &Slot) -> Self {
+    pub(crate) fn routed(slot: &Slot) -> Self {
         Self::from_ids(slot.backend_addr_group_id, slot.migrate_from_group_id)
     }
 
     /// Returns the holders according to the records.
-    pub fn recorded(slot: &SlotMapping) -> Self {
+    pub(crate) fn recorded(slot: &SlotMapping) -> Self {
         let target = slot.action.target_id;
         match slot.action.state {
             ActionState::Prepared | ActionState::Migrating => Self::from_ids(target, slot.group_id),
@@ -44,7 +44,7 @@ impl Holders {
         }
     }
 
-    pub fn contains(self, group: u32) -> bool {
+    pub(crate) fn contains(self, group: u32) -> bool {
         [self.owner, self.source].contains(&Some(group))
     }
 }

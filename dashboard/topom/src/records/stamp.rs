@@ -13,7 +13,7 @@ use crate::records::holders::Holders;
 use crate::{Change, Cluster};
 
 /// Returns the record that must be stored with `cluster`. A product without an id gets `new_id`.
-pub fn follow(cluster: &Cluster, new_id: ProductId) -> Option<Change> {
+pub(crate) fn follow(cluster: &Cluster, new_id: ProductId) -> Option<Change> {
     let ProductRecord { stamp, digest: old } = cluster.product();
     // A product without servers may still be the target of a restore.
     if stamp.version == 0 && cluster.groups().all(|it| it.servers.is_empty()) {

@@ -55,7 +55,7 @@ pub fn judge(cluster: &Cluster, claim: &Mastership) -> Verdict {
 
 /// Returns the index of the server at `addr`, matching by address and then by run id. `run_id_of`
 /// returns the run id at an address, and is called only if no address matches.
-pub fn locate(
+pub(crate) fn locate(
     group: &Group,
     addr: &str,
     run_id: &str,

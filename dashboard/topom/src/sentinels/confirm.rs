@@ -95,7 +95,7 @@ pub enum Rival {
 
 /// Returns true if `other` may have replaced the master on record in a failover that the records
 /// lack. `master` is `None` if it does not answer.
-pub fn may_have_succeeded(master: Option<&Standing>, other: &Standing) -> bool {
+pub(crate) fn may_have_succeeded(master: Option<&Standing>, other: &Standing) -> bool {
     other.serves && master.is_none_or(|it| it.history_before != other.history)
 }
 

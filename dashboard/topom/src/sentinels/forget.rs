@@ -22,7 +22,7 @@ use codis_core::api::SentinelMonitored;
 
 /// A group, and what all sentinels show of it.
 #[derive(Clone, Debug)]
-pub struct ObservedGroup<'a> {
+pub(crate) struct ObservedGroup<'a> {
     /// All known addresses of the group's servers.
     pub servers: &'a BTreeSet<Addr>,
     /// The replicas that the master itself lists.
@@ -45,7 +45,7 @@ pub struct Finding {
 
 impl ObservedGroup<'_> {
     /// Finds the replicas and sentinels that should be forgotten.
-    pub fn judge(&self) -> Finding {
+    pub(crate) fn judge(&self) -> Finding {
         let mut finding = Finding::default();
         let all = self.shown.len();
         let whole = |peers: usize| {
@@ -77,7 +77,7 @@ impl ObservedGroup<'_> {
     }
 
     /// Whether the master or a sentinel lists a server by this address.
-    pub fn lists(&self, server: &Addr) -> bool {
+    pub(crate) fn lists(&self, server: &Addr) -> bool {
         let mut shown = self.shown.values().flatten().flat_map(replicas);
         self.following.contains(server) || shown.any(|replica| replica == *server)
     }

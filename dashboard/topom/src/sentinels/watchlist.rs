@@ -38,7 +38,7 @@ pub use order::Order;
 /// How long a sentinel may name another master, at an epoch that is not above the stored one,
 /// before its monitor is replaced. Its peers put a sentinel that was away right within two seconds,
 /// and then it keeps what it knows of the replicas.
-pub const MOVED_MAX: Duration = Duration::from_secs(6);
+pub(crate) const MOVED_MAX: Duration = Duration::from_secs(6);
 
 /// The options of codis-sentinel for refused connections, and for leases of proxies.
 const REFUSED_AFTER: &str = "refused-after-milliseconds";

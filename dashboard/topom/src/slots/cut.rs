@@ -63,7 +63,7 @@ pub fn substitute(replicas: Vec<Report>, history: &str, has_set: bool) -> Option
 ///
 /// # Errors
 /// See [`NoCut`].
-pub fn assemble(
+pub(crate) fn assemble(
     records: [&Cluster; 2],
     positions: &BTreeMap<u32, Report>,
     time_ms: i64,

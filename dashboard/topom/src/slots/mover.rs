@@ -38,7 +38,7 @@ use copy::Copy;
 use gates::Gates;
 pub use progress::Progress;
 use slot::{Move, Next, State};
-pub use step::{Act, Step};
+pub(crate) use step::{Act, Step};
 
 /// Limits on concurrent migrations. A migration that was already in progress at startup counts
 /// towards them, but is never refused.
@@ -145,7 +145,7 @@ fn error_line(slot: u16, why: &str) -> String {
 
 /// All migrations in progress.
 #[derive(Debug)]
-pub struct Mover {
+pub(crate) struct Mover {
     limits: Limits,
     moves: BTreeMap<u16, Move>,
     /// Pairs of groups whose servers have no migrate commands, so their slots are copied whole.
@@ -156,7 +156,7 @@ pub struct Mover {
 
 impl Mover {
     /// Creates a mover without migrations.
-    pub const fn new(limits: Limits) -> Self {
+    pub(crate) const fn new(limits: Limits) -> Self {
         Self {
             limits,
             moves: BTreeMap::new(),
@@ -167,14 +167,14 @@ impl Mover {
     }
 
     /// Starts the steps that the records call for.
-    pub fn handle_cluster(&mut self, now: Time, cluster: &Cluster) {
+    pub(crate) fn handle_cluster(&mut self, now: Time, cluster: &Cluster) {
         self.handle_timeout(now);
         self.advance(cluster);
     }
 
     /// Sets how slots migrate between the two groups of `slot`: as whole copies, or by the servers'
     /// migrate commands.
-    pub fn handle_method(&mut self, slot: &SlotMapping, is_whole: bool) {
+    pub(crate) fn handle_method(&mut self, slot: &SlotMapping, is_whole: bool) {
         let pair = plan::pair(slot);
         if is_whole {
             self.whole.insert(pair);
@@ -184,7 +184,7 @@ impl Mover {
     }
 
     /// Records that the target has no keys of the slot.
-    pub fn handle_empty(&mut self, cluster: &Cluster, slot: &SlotMapping) {
+    pub(crate) fn handle_empty(&mut self, cluster: &Cluster, slot: &SlotMapping) {
         if let Some(migration) = self.moves.get_mut(&slot.id) {
             migration.check_masters(cluster, slot);
             migration.copy = Copy::Empty;
@@ -192,13 +192,19 @@ impl Mover {
     }
 
     /// Handles the result of a slot's effect. `cluster` includes what the effect stored.
-    pub fn handle_done(&mut self, now: Time, cluster: &Cluster, slot: u16, outcome: Outcome) {
+    pub(crate) fn handle_done(
+        &mut self,
+        now: Time,
+        cluster: &Cluster,
+        slot: u16,
+        outcome: Outcome,
+    ) {
         self.handle_all_done(now, cluster, [(slot, outcome)]);
     }
 
     /// Handles the results of several slots as a batch, so that their next steps can share one
     /// commit and one call per proxy.
-    pub fn handle_all_done(
+    pub(crate) fn handle_all_done(
         &mut self,
         now: Time,
         cluster: &Cluster,
@@ -253,7 +259,7 @@ impl Mover {
     }
 
     /// Resumes the slots whose delay has elapsed.
-    pub fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
         for migration in self.moves.values_mut() {
             if matches!(migration.state, State::Waiting { until } if until <= now) {
                 migration.state = State::Open;
@@ -262,7 +268,7 @@ impl Mover {
     }
 
     /// Returns when [`Mover::handle_cluster`] must be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
         let until = |migration: &Move| match migration.state {
             State::Waiting { until } => Some(until),
             State::Open
@@ -278,23 +284,23 @@ impl Mover {
     }
 
     /// Returns the next effect.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
     /// Returns the one-line migration status in the format of Codis 3.2.
-    pub fn status(&self) -> &str {
+    pub(crate) fn status(&self) -> &str {
         &self.status
     }
 
     /// Returns the number of migrate commands in flight.
-    pub fn commands(&self) -> usize {
+    pub(crate) fn commands(&self) -> usize {
         let moving = |migration: &&Move| matches!(migration.state, State::Moving { .. });
         self.moves.values().filter(moving).count()
     }
 
     /// Returns the progress of each migration.
-    pub fn progress(&self) -> Vec<Progress> {
+    pub(crate) fn progress(&self) -> Vec<Progress> {
         let progress = |(slot, migration): (&u16, &Move)| Progress {
             slot: *slot,
             db: migration.db,

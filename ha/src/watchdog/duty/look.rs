@@ -9,7 +9,7 @@ use super::view::{Facts, Queue, Record, Servers, serving};
 /// A snapshot of the servers and nodes.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Copy)]
-pub struct Look<'a> {
+pub(crate) struct Look<'a> {
     pub now: Time,
     /// The last observed state of each server.
     pub servers: &'a Servers,
@@ -20,13 +20,13 @@ pub struct Look<'a> {
 }
 
 /// Returns true if a server has all the data that the record's master had.
-pub fn is_heir(record: &Record, addr: &str, facts: &Facts) -> bool {
+pub(crate) fn is_heir(record: &Record, addr: &str, facts: &Facts) -> bool {
     record.in_step.get(addr) == Some(&facts.run_id) && record.histories.contains(&facts.history)
 }
 
 impl<'a> Look<'a> {
     /// Returns the registered servers that answer, with their queue positions.
-    pub fn registered(self) -> impl Iterator<Item = (usize, &'a String, &'a Facts)> {
+    pub(crate) fn registered(self) -> impl Iterator<Item = (usize, &'a String, &'a Facts)> {
         let members = self.queue.members.iter().enumerate();
         members.filter_map(move |(place, member)| {
             Some((place, &member.addr, serving(self.servers, &member.addr)?))
@@ -35,7 +35,7 @@ impl<'a> Look<'a> {
 
     /// Returns the candidates for promotion: the in-sync replicas or, if none is left, all servers
     /// with data that the master has lost.
-    pub fn heirs(self, record: &Record) -> Vec<(usize, &'a String, &'a Facts)> {
+    pub(crate) fn heirs(self, record: &Record) -> Vec<(usize, &'a String, &'a Facts)> {
         let others = || {
             self.registered()
                 .filter(|(_, addr, _)| **addr != record.master)
@@ -55,7 +55,7 @@ impl<'a> Look<'a> {
     }
 
     /// Returns true if no other replica with a link to the master is ahead of this position.
-    pub fn is_first_replica(self, record: &Record, place: usize) -> bool {
+    pub(crate) fn is_first_replica(self, record: &Record, place: usize) -> bool {
         let mut linked = self
             .registered()
             .filter(|(_, _, facts)| facts.is_linked && facts.is_replica_of(&record.master));
@@ -63,7 +63,7 @@ impl<'a> Look<'a> {
     }
 
     /// Returns a former master that still runs without a watchdog.
-    pub fn stray(self, record: &Record) -> Option<String> {
+    pub(crate) fn stray(self, record: &Record) -> Option<String> {
         let own = self.local.histories();
         let is_stray = |addr: &&String| {
             self.queue.place(addr).is_none()
@@ -76,7 +76,7 @@ impl<'a> Look<'a> {
     }
 
     /// Returns the record for a server that an operator or a different watchdog has promoted.
-    pub fn promoted_elsewhere(self, record: &Record) -> Option<Record> {
+    pub(crate) fn promoted_elsewhere(self, record: &Record) -> Option<Record> {
         let old_place = self.queue.place(&record.master);
         let old = serving(self.servers, &record.master);
         let old = old.filter(|facts| facts.run_id == record.run_id);

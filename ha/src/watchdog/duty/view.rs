@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// two watchdogs cannot both perform a handover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Record {
+pub(crate) struct Record {
     /// The address of the master.
     pub master: String,
     /// The run id of its process: after a restart it may be missing data.
@@ -23,7 +23,7 @@ pub struct Record {
 
 /// The nodes of a set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Queue {
+pub(crate) struct Queue {
     /// The registered servers in their order.
     pub members: Vec<Member>,
     /// `None` until the first master is chosen.
@@ -32,7 +32,7 @@ pub struct Queue {
 
 /// A registered server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub(crate) struct Member {
     /// The address in the name of its node.
     pub addr: String,
     /// Whether this watchdog's session owns the node.
@@ -42,7 +42,7 @@ pub struct Member {
 impl Record {
     /// Returns the servers other than the master that answer and have data of this set: members,
     /// and replicas that are not recorded yet.
-    pub fn mates<'a>(
+    pub(crate) fn mates<'a>(
         &'a self,
         servers: &'a Servers,
     ) -> impl Iterator<Item = (&'a String, &'a Facts)> {
@@ -63,14 +63,14 @@ impl Record {
 
 impl Queue {
     /// Returns the queue position of a server.
-    pub fn place(&self, addr: &str) -> Option<usize> {
+    pub(crate) fn place(&self, addr: &str) -> Option<usize> {
         self.members.iter().position(|member| member.addr == addr)
     }
 }
 
 /// What a server reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// The run id of its process.
     pub run_id: String,
     /// Its replication id.
@@ -89,23 +89,23 @@ pub struct Facts {
 
 impl Facts {
     /// Returns true if it has synced the data of `master`, and not only that of an earlier run.
-    pub fn continues(&self, master: &Self) -> bool {
+    pub(crate) fn continues(&self, master: &Self) -> bool {
         self.history == master.history
     }
 
     /// Returns true if it has lost data that `other` still has. Clients write as soon as a server
     /// has restarted, so one that lost its data need not be empty.
-    pub const fn lacks_data_of(&self, other: &Self) -> bool {
+    pub(crate) const fn lacks_data_of(&self, other: &Self) -> bool {
         self.keys < other.keys.div_ceil(2)
     }
 
     /// Returns true if it accepts writes.
-    pub const fn is_master(&self) -> bool {
+    pub(crate) const fn is_master(&self) -> bool {
         self.follows.is_none()
     }
 
     /// Its replication ids.
-    pub fn histories(&self) -> Vec<String> {
+    pub(crate) fn histories(&self) -> Vec<String> {
         let earlier = self.earlier.iter().cloned();
         std::iter::once(self.history.clone())
             .chain(earlier)
@@ -113,14 +113,14 @@ impl Facts {
     }
 
     /// Whether it is a replica of `addr`.
-    pub fn is_replica_of(&self, addr: &str) -> bool {
+    pub(crate) fn is_replica_of(&self, addr: &str) -> bool {
         self.follows.as_deref() == Some(addr)
     }
 }
 
 /// The last observed state of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub(crate) enum Seen {
     /// It answers.
     Serving(Facts),
     /// It has just started and is loading its data.
@@ -134,10 +134,10 @@ pub enum Seen {
 }
 
 /// The servers of a set by address.
-pub type Servers = BTreeMap<String, Seen>;
+pub(crate) type Servers = BTreeMap<String, Seen>;
 
 /// Returns the facts of a server, if it answers.
-pub fn serving<'a>(servers: &'a Servers, addr: &str) -> Option<&'a Facts> {
+pub(crate) fn serving<'a>(servers: &'a Servers, addr: &str) -> Option<&'a Facts> {
     match servers.get(addr)? {
         Seen::Serving(facts) => Some(facts),
         Seen::Loading | Seen::Gone | Seen::Silent | Seen::Unverified => None,

@@ -9,19 +9,19 @@ use codis_backup::log::{self, Chunk};
 use codis_backup::plan::{Piece, Request};
 use codis_core::api::{Cut, DataSize, GroupCut, Restored, Sequence};
 
-pub const START_MS: i64 = 1_800_000_000_000;
-pub const HOUR_MS: i64 = 3_600_000;
-pub const OWNERS: [&str; 2] = ["first", "second"];
+pub(crate) const START_MS: i64 = 1_800_000_000_000;
+pub(crate) const HOUR_MS: i64 = 3_600_000;
+pub(crate) const OWNERS: [&str; 2] = ["first", "second"];
 
 /// A backup with all its indexes.
-pub struct Stored {
+pub(crate) struct Stored {
     pub backup: Backup,
     pub indexes: Vec<Index>,
 }
 
 /// Each replication offset is the true time, so a cut shows when it was taken.
 #[derive(Default)]
-pub struct World {
+pub(crate) struct World {
     pub stored: Vec<Stored>,
     pub now_ms: i64,
     /// How far the dashboard's clock is ahead.
@@ -42,7 +42,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             now_ms: START_MS,
             term: (1, START_MS),
@@ -52,7 +52,7 @@ impl World {
         }
     }
 
-    pub fn catalog(&self) -> Catalog {
+    pub(crate) fn catalog(&self) -> Catalog {
         Catalog::new(
             self.stored.iter().map(|it| it.backup.clone()).collect(),
             Vec::new(),
@@ -60,7 +60,7 @@ impl World {
         )
     }
 
-    pub fn request(&self) -> Request {
+    pub(crate) fn request(&self) -> Request {
         let mut request = Request::default();
         request.product_id = OWNERS[self.owner].to_owned();
         request
@@ -123,7 +123,7 @@ impl World {
     }
 
     /// Begins a backup, and returns its id.
-    pub fn begin(&mut self, follows: bool) -> String {
+    pub(crate) fn begin(&mut self, follows: bool) -> String {
         let cut = self.cut();
         let mut manifest = self.catalog().begin("demo", OWNERS[self.owner], &cut);
         self.extend(&mut manifest);
@@ -147,7 +147,7 @@ impl World {
     }
 
     /// Takes this many cuts, and appends a segment if a follower runs.
-    pub fn run(&mut self, cuts: u64) {
+    pub(crate) fn run(&mut self, cuts: u64) {
         let new = Vec::from_iter((0..cuts).map(|_| self.cut()));
         let Some((place, mut cuts)) = self.followed.take() else {
             return;
@@ -163,13 +163,13 @@ impl World {
     }
 
     /// Replaces the product by the other one, whose terms are its own.
-    pub fn change_owner(&mut self) {
+    pub(crate) fn change_owner(&mut self) {
         (self.owner, self.term, self.followed) = (1 - self.owner, (1, self.now_ms), None);
         self.restored.clear();
     }
 
     /// Finds the cut of a piece as a restore does, and checks that files lead to it.
-    pub fn read(&self, piece: &Piece<'_>) -> Point {
+    pub(crate) fn read(&self, piece: &Piece<'_>) -> Point {
         let indexes = &self
             .stored
             .iter()
@@ -198,6 +198,6 @@ impl World {
     }
 }
 
-pub fn true_time(cut: &Point) -> i64 {
+pub(crate) fn true_time(cut: &Point) -> i64 {
     cut.groups.values().next().unwrap().offset as i64
 }

@@ -41,7 +41,7 @@ pub enum Defect {
 }
 
 #[derive(Debug)]
-pub struct Disk {
+pub(crate) struct Disk {
     image: PathBuf,
     dir: PathBuf,
     bytes: u64,
@@ -49,7 +49,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn create(image: PathBuf, dir: PathBuf, bytes: u64) -> anyhow::Result<Self> {
+    pub(crate) fn create(image: PathBuf, dir: PathBuf, bytes: u64) -> anyhow::Result<Self> {
         fs::create_dir_all(&dir)?;
         let disk = Self {
             image,
@@ -63,20 +63,20 @@ impl Disk {
     }
 
     /// Replaces the disk with an empty one.
-    pub fn empty(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn empty(&mut self) -> anyhow::Result<()> {
         self.unmount()?;
         self.format()?;
         self.mount()
     }
 
     /// Discards what is only in the page cache, and fails all writes until [`Self::restart`].
-    pub fn stop(&self) -> anyhow::Result<()> {
+    pub(crate) fn stop(&self) -> anyhow::Result<()> {
         unsafe_shutdown::without_flush(&self.dir).context("stop the file system")
     }
 
     /// Mounts a stopped disk again, which replays its journal. It mounts a copy, because the forked
     /// child of a killed server may still hold the stopped file system on the old image.
-    pub fn restart(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn restart(&mut self) -> anyhow::Result<()> {
         self.set_slow(false)?;
         let copy = self.image.with_extension("copy");
         let (from, to) = (text(&self.image), text(&copy));
@@ -86,7 +86,7 @@ impl Disk {
         self.mount()
     }
 
-    pub fn set_full(&mut self, is_full: bool) -> anyhow::Result<()> {
+    pub(crate) fn set_full(&mut self, is_full: bool) -> anyhow::Result<()> {
         let path = self.dir.join(FILLER);
         if !is_full {
             return match fs::remove_file(path) {
@@ -111,7 +111,7 @@ impl Disk {
         Ok(())
     }
 
-    pub fn set_slow(&mut self, is_slow: bool) -> anyhow::Result<()> {
+    pub(crate) fn set_slow(&mut self, is_slow: bool) -> anyhow::Result<()> {
         if let Some(mut stall) = self.stall.take() {
             // This closes its standard input first.
             stall.wait()?;
@@ -119,7 +119,7 @@ impl Disk {
         if is_slow { self.stall("1.5") } else { Ok(()) }
     }
 
-    pub fn damage(&mut self, defect: Defect) -> anyhow::Result<()> {
+    pub(crate) fn damage(&mut self, defect: Defect) -> anyhow::Result<()> {
         self.set_slow(false)?;
         let (dir, image) = (text(&self.dir), text(&self.image));
         match defect {
@@ -139,11 +139,11 @@ impl Disk {
         Ok(())
     }
 
-    pub fn sync(&self) -> anyhow::Result<()> {
+    pub(crate) fn sync(&self) -> anyhow::Result<()> {
         run(&["sync", "--file-system", &text(&self.dir)], "")
     }
 
-    pub fn copy_out(&self) -> anyhow::Result<()> {
+    pub(crate) fn copy_out(&self) -> anyhow::Result<()> {
         let copy = self.dir.with_file_name("disk-copy");
         run(&["cp", "-aT", &text(&self.dir), &text(&copy)], "")
     }

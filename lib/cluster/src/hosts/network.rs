@@ -36,14 +36,14 @@ pub struct Filter {
 }
 
 #[derive(Debug)]
-pub struct Network {
+pub(crate) struct Network {
     net: Net,
     /// Holds one file for each host, on which its namespace is mounted.
     dir: PathBuf,
 }
 
 impl Network {
-    pub fn create(net: Net, dir: PathBuf) -> anyhow::Result<Self> {
+    pub(super) fn create(net: Net, dir: PathBuf) -> anyhow::Result<Self> {
         std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
         // A delayed packet arrives from another device than its sender's.
         for devices in ["all", "default"] {
@@ -59,26 +59,26 @@ impl Network {
     }
 
     /// The flag of `nsenter` and `unshare` for the namespace of `host`.
-    pub fn enter_flag(&self, host: Host) -> String {
+    pub(crate) fn enter_flag(&self, host: Host) -> String {
         format!("--net={}", self.file(host))
     }
 
-    pub fn disconnect(&self, hosts: &[Host]) -> anyhow::Result<()> {
+    pub(super) fn disconnect(&self, hosts: &[Host]) -> anyhow::Result<()> {
         let line = |host: &Host| format!("link set {} down\n", host.name());
         ip(&hosts.iter().map(line).collect::<String>())
     }
 
-    pub fn reconnect(&self, host: Host) -> anyhow::Result<()> {
+    pub(super) fn reconnect(&self, host: Host) -> anyhow::Result<()> {
         ip(&format!("link del {}\n", host.name()))?;
         run(&["umount", &self.file(host)], "")?;
         self.connect(host)
     }
 
-    pub fn filter(&self, filters: &[Filter]) -> anyhow::Result<()> {
+    pub(super) fn filter(&self, filters: &[Filter]) -> anyhow::Result<()> {
         run(&["nft", "-f", "-"], &ruleset(self.net, filters))
     }
 
-    pub fn limit_rate(&self, from: &[Host], to: &[Host], bytes: u32) -> anyhow::Result<()> {
+    pub(super) fn limit_rate(&self, from: &[Host], to: &[Host], bytes: u32) -> anyhow::Result<()> {
         let (from, to) = (set(self.net, from), set(self.net, to));
         // A delayed packet is forwarded twice, and must count once.
         let rule = format!(
@@ -89,7 +89,11 @@ impl Network {
     }
 
     /// Delays the packets between hosts of different `places`, or ends that.
-    pub fn set_round_trip(&self, places: &[&[Host]], time: Option<Duration>) -> anyhow::Result<()> {
+    pub(super) fn set_round_trip(
+        &self,
+        places: &[&[Host]],
+        time: Option<Duration>,
+    ) -> anyhow::Result<()> {
         let verb = if time.is_some() { "add" } else { "del" };
         let mut rules = format!(
             "rule {verb} pref 1 iif delay lookup main\nrule {verb} pref 2 iif lo lookup main\n"

@@ -13,7 +13,7 @@ const EXT4_IOC_SHUTDOWN: Opcode = opcode::read::<u32>(b'X', 125);
 const EXT4_GOING_FLAGS_NOLOGFLUSH: u32 = 2;
 
 /// Stops the ext4 file system at `dir`. Nothing reaches its device afterwards, and `fsync` fails.
-pub fn without_flush(dir: &Path) -> io::Result<()> {
+pub(crate) fn without_flush(dir: &Path) -> io::Result<()> {
     let (dir, mut flags) = (File::open(dir)?, EXT4_GOING_FLAGS_NOLOGFLUSH);
     // SAFETY: EXT4_IOC_SHUTDOWN reads one `u32`.
     unsafe { ioctl(&dir, Updater::<EXT4_IOC_SHUTDOWN, u32>::new(&mut flags)) }?;

@@ -27,7 +27,7 @@ struct Request {
 }
 
 /// Creates the device `name`. Its threads end when it is deleted.
-pub fn create(name: &str, delay: Duration) -> io::Result<()> {
+pub(crate) fn create(name: &str, delay: Duration) -> io::Result<()> {
     let mut input = File::options()
         .read(true)
         .write(true)

@@ -9,7 +9,7 @@ const PORT_DEFAULT: u16 = 2379;
 
 /// The endpoints of one cluster, and the certificates for them.
 #[derive(Clone, Debug)]
-pub struct Address {
+pub(super) struct Address {
     /// `scheme://host:port` each; at least one.
     pub endpoints: Vec<String>,
     /// Set for `https`.
@@ -18,7 +18,7 @@ pub struct Address {
 
 impl Address {
     /// Parses a list of servers, and loads the files that it names.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (list, options) = Files::split(text)?;
         let mut endpoints = Vec::new();
         let mut schemes = Vec::new();

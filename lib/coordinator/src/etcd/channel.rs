@@ -18,7 +18,7 @@ use tower_service::Service;
 use crate::tls::Certificates;
 
 /// The timeout for connecting to one server and probing it.
-pub const CONNECT_MAX: Duration = Duration::from_secs(2);
+pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// The keep-alive interval of a connection with a pending call or a watch. etcd allows one probe in
 /// 5 s, and none on an idle connection; it closes a connection that sends more.
 const PROBE_PERIOD: Duration = Duration::from_secs(6);
@@ -26,7 +26,7 @@ const PROBE_PERIOD: Duration = Duration::from_secs(6);
 const PROBE_MAX: Duration = Duration::from_secs(3);
 
 /// Returns a channel to `url`, which connects at its first call.
-pub fn open(url: &str, certificates: Option<&Certificates>) -> Result<Channel, Fault> {
+pub(crate) fn open(url: &str, certificates: Option<&Certificates>) -> Result<Channel, Fault> {
     // With `https`, tonic would add a handshake of its own.
     let endpoint = Endpoint::from_shared(url.replacen("https://", "http://", 1))?
         .origin(url.parse()?)
@@ -45,7 +45,7 @@ pub fn open(url: &str, certificates: Option<&Certificates>) -> Result<Channel, F
 ///
 /// In TLS 1.3 a server rejects a client certificate after the handshake, and HTTP/2 reports that
 /// only as a closed connection. This reads the server's first message on a new one.
-pub async fn diagnose(url: &str, certificates: &Certificates) -> Option<String> {
+pub(crate) async fn diagnose(url: &str, certificates: &Certificates) -> Option<String> {
     let uri = url.parse().ok()?;
     let first_read = async {
         match connect(certificates, uri).await {
@@ -64,7 +64,10 @@ async fn connect(certificates: &Certificates, uri: Uri) -> io::Result<Stream> {
 }
 
 /// Opens a connection for a plain HTTP request.
-pub async fn connect_http1(url: &str, certificates: Option<&Certificates>) -> Option<Stream> {
+pub(crate) async fn connect_http1(
+    url: &str,
+    certificates: Option<&Certificates>,
+) -> Option<Stream> {
     let uri: Uri = url.parse().ok()?;
     let (tcp, host) = (dial(&uri).await.ok()?, uri.host()?);
     match certificates {

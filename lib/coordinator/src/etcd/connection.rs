@@ -28,7 +28,7 @@ const LEARNER: &str = "not supported for learner";
 
 /// A connection to a cluster, established on demand.
 #[derive(Debug)]
-pub struct Connection {
+pub(crate) struct Connection {
     address: Address,
     auth: Option<Credentials>,
     current: Mutex<Current>,
@@ -60,7 +60,7 @@ enum Failure {
 }
 
 impl Connection {
-    pub fn new(address: Address, auth: Option<Credentials>) -> Self {
+    pub(super) fn new(address: Address, auth: Option<Credentials>) -> Self {
         Self {
             address,
             auth,
@@ -74,12 +74,12 @@ impl Connection {
     }
 
     /// Returns the servers.
-    pub const fn address(&self) -> &Address {
+    pub(super) const fn address(&self) -> &Address {
         &self.address
     }
 
     /// Makes a linearizable read at each server.
-    pub async fn members(&self) -> Vec<Member> {
+    pub(super) async fn members(&self) -> Vec<Member> {
         let endpoints = &self.address.endpoints;
         let mut clients = join_all(endpoints.iter().map(|it| self.connect(it))).await;
         let mut known = Vec::new();
@@ -107,7 +107,7 @@ impl Connection {
     }
 
     /// Runs `call`, connecting first if necessary, all within [`CALL_MAX`].
-    pub async fn call<T, F: Future<Output = Result<T, Fault>>>(
+    pub(super) async fn call<T, F: Future<Output = Result<T, Fault>>>(
         &self,
         operation: &'static str,
         path: &str,
@@ -251,7 +251,7 @@ impl Connection {
 }
 
 /// Returns true if the server reports that the lease does not exist.
-pub fn is_not_found(fault: &Fault) -> bool {
+pub(crate) fn is_not_found(fault: &Fault) -> bool {
     matches!(fault, Fault::GRpcStatus(status) if status.code() == Code::NotFound)
 }
 

@@ -7,7 +7,7 @@ use etcd_client::{GetOptions, GetResponse, KeyValue, Txn, TxnOp};
 const PAGE_RECORDS: usize = 512;
 
 /// A cursor over the pages.
-pub struct Pages {
+pub(crate) struct Pages {
     from: Vec<u8>,
     /// The first key that is not below the path.
     end: Vec<u8>,
@@ -18,7 +18,7 @@ pub struct Pages {
 
 impl Pages {
     /// Starts reading the keys below `prefix`, which ends with `/`.
-    pub fn of(prefix: &str) -> Self {
+    pub(super) fn of(prefix: &str) -> Self {
         let from = prefix.as_bytes().to_vec();
         let mut end = from.clone();
         if let Some(last) = end.last_mut() {
@@ -34,7 +34,7 @@ impl Pages {
 
     /// Returns a transaction that reads the next page and checks whether `path` itself is a record,
     /// or `None` after the last page.
-    pub fn next(&mut self, path: &str) -> Option<Txn> {
+    pub(super) fn next(&mut self, path: &str) -> Option<Txn> {
         if self.done {
             return None;
         }
@@ -51,7 +51,7 @@ impl Pages {
     }
 
     /// Returns the records of a page that was read at `revision`, and advances the cursor.
-    pub fn take(&mut self, page: Option<GetResponse>, revision: i64) -> Vec<KeyValue> {
+    pub(super) fn take(&mut self, page: Option<GetResponse>, revision: i64) -> Vec<KeyValue> {
         let records = page.map_or_else(Vec::new, |mut page| page.take_kvs());
         self.revision.get_or_insert(revision);
         match records.last() {

@@ -11,7 +11,7 @@ const METRIC: &str = "etcd_server_quota_backend_bytes ";
 const METRICS_BYTES_MAX: u64 = 4 << 20;
 
 /// Returns `None` if etcd does not answer, or does not reveal its quota.
-pub async fn usage(connection: &Connection) -> Option<Usage> {
+pub(crate) async fn usage(connection: &Connection) -> Option<Usage> {
     let ask = |mut client: etcd_client::Client| async move { client.status().await };
     let status = connection.call("status", "/", ask).await.ok()?;
     let used = status.db_size().unsigned_abs();

@@ -19,7 +19,7 @@ const LEASE_SECONDS_MIN: u64 = 2;
 const RETRIES_PER_SPAN: u32 = 20;
 
 /// A record that this process owns, with its lease.
-pub struct Leased {
+pub(crate) struct Leased {
     lease: Lease,
     renewer: Renewer,
     /// Runs the cleanup that a destructor cannot await.
@@ -28,7 +28,7 @@ pub struct Leased {
 
 /// A lease for one record.
 #[derive(Clone)]
-pub struct Lease {
+pub(crate) struct Lease {
     connection: Arc<Connection>,
     path: String,
     id: i64,
@@ -38,7 +38,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    pub async fn grant(
+    pub(crate) async fn grant(
         connection: &Arc<Connection>,
         path: &str,
         session: Duration,
@@ -60,12 +60,12 @@ impl Lease {
         })
     }
 
-    pub const fn id(&self) -> i64 {
+    pub(super) const fn id(&self) -> i64 {
         self.id
     }
 
     /// Revokes the lease, which deletes every record that is still attached to it.
-    pub async fn revoke(&self) -> Result<(), Error> {
+    pub(crate) async fn revoke(&self) -> Result<(), Error> {
         let id = self.id;
         let revoked = self
             .connection
@@ -79,7 +79,7 @@ impl Lease {
     }
 
     /// Starts renewing the lease and monitoring its record.
-    pub fn keep(self) -> Leased {
+    pub(super) fn keep(self) -> Leased {
         let kept = self.clone();
         Leased {
             renewer: Renewer::spawn(self.until.into_std(), |validity| kept.kept(validity)),

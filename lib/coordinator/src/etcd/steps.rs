@@ -15,7 +15,7 @@ use crate::path::ancestors;
 use crate::{Error, Expected, Guard, Write};
 
 /// Conditional changes of records, applied atomically.
-pub struct Step<'a> {
+pub(crate) struct Step<'a> {
     pub operation: &'static str,
     pub writes: &'a [Write<'a>],
     pub guards: &'a [Guard<'a>],
@@ -28,7 +28,7 @@ type Found<'a> = (bool, Option<&'a [u8]>);
 
 impl Step<'_> {
     /// Builds the transaction. Its `else` branch reads what [`Step::outcome`] needs.
-    pub fn transaction(&self) -> Txn {
+    pub(super) fn transaction(&self) -> Txn {
         Txn::new()
             .when(self.conditions())
             .and_then(self.changes())
@@ -88,7 +88,7 @@ impl Step<'_> {
     }
 
     /// Converts a failed transaction into an error that names the failed condition.
-    pub fn outcome(&self, response: &TxnResponse) -> Result<(), Error> {
+    pub(super) fn outcome(&self, response: &TxnResponse) -> Result<(), Error> {
         if response.succeeded() {
             return Ok(());
         }
@@ -141,7 +141,7 @@ impl Step<'_> {
     }
 
     /// Returns the path to name in an error about the whole transaction.
-    pub fn first_path(&self) -> &str {
+    pub(crate) fn first_path(&self) -> &str {
         let write = self.writes.first().map(|write| write.path);
         let guard = self.guards.first().map(|guard| guard.path);
         write.or(guard).unwrap_or("/")
@@ -149,12 +149,12 @@ impl Step<'_> {
 }
 
 /// The prefix of everything below `path`.
-pub fn below(path: &str) -> String {
+pub(crate) fn below(path: &str) -> String {
     format!("{path}/")
 }
 
 /// Reads the first key below `path`.
-pub fn first_below(path: &str) -> TxnOp {
+pub(crate) fn first_below(path: &str) -> TxnOp {
     let options = GetOptions::new()
         .with_prefix()
         .with_keys_only()

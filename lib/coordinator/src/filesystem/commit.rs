@@ -20,7 +20,7 @@ use super::tree::Tree;
 use super::{Error, Expected, Guard, Write, io_error, sync_dir};
 
 /// A commit whose values are staged.
-pub struct Commit {
+pub(crate) struct Commit {
     operation: &'static str,
     writes: Vec<Owned>,
     guards: Vec<(String, Vec<u8>)>,
@@ -64,14 +64,14 @@ struct Journal {
 }
 
 /// A commit whose values are not staged yet.
-pub struct Request {
+pub(crate) struct Request {
     operation: &'static str,
     writes: Vec<(String, Before, Option<Vec<u8>>)>,
     guards: Vec<(String, Vec<u8>)>,
 }
 
 impl Request {
-    pub fn of(operation: &'static str, writes: &[Write<'_>], guards: &[Guard<'_>]) -> Self {
+    pub(super) fn of(operation: &'static str, writes: &[Write<'_>], guards: &[Guard<'_>]) -> Self {
         let owned = |write: &Write<'_>| {
             let before = match write.expected {
                 Expected::Anything => Before::Anything,
@@ -90,7 +90,7 @@ impl Request {
     }
 
     /// Writes and syncs the values, without holding the store's lock.
-    pub fn stage(self, tree: &Tree) -> Result<Commit, Error> {
+    pub(super) fn stage(self, tree: &Tree) -> Result<Commit, Error> {
         // Deletions need the staging directory too.
         tree.staging.prepare()?;
         let mut writes = Vec::with_capacity(self.writes.len());
@@ -121,7 +121,7 @@ impl Request {
 
 impl Commit {
     /// Checks all conditions, then applies all changes.
-    pub fn run(self, locked: &StoreGuard<'_>) -> Result<(), Error> {
+    pub(super) fn run(self, locked: &StoreGuard<'_>) -> Result<(), Error> {
         point("store.directory.entered");
         self.check(locked)?;
         let parents = self.writes.iter().filter(|write| write.staged.is_some());
@@ -245,7 +245,7 @@ fn carry_out(locked: &StoreGuard<'_>, staging: &str, steps: &[Step]) -> Result<(
 }
 
 /// Finishes the commit of a process that died or stalled in the middle.
-pub fn roll_forward(locked: &StoreGuard<'_>) -> Result<(), Error> {
+pub(crate) fn roll_forward(locked: &StoreGuard<'_>) -> Result<(), Error> {
     let Some(journal) = read_journal(locked)? else {
         return Ok(());
     };
@@ -265,7 +265,7 @@ pub fn roll_forward(locked: &StoreGuard<'_>) -> Result<(), Error> {
 }
 
 /// Returns true if the journal refers to this staging directory.
-pub fn is_named(tree: &Tree, staging: &str) -> Result<bool, Error> {
+pub(crate) fn is_named(tree: &Tree, staging: &str) -> Result<bool, Error> {
     Ok(read_journal(tree)?.is_some_and(|journal| journal.staging == staging))
 }
 

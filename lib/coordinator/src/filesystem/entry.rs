@@ -109,7 +109,7 @@ fn stopped_wait(tree: &Tree) -> Duration {
 
 impl Tree {
     /// Locks the store until the guard is dropped, and completes any interrupted commit.
-    pub fn enter(&self) -> Result<StoreGuard<'_>, Error> {
+    pub(super) fn enter(&self) -> Result<StoreGuard<'_>, Error> {
         let mut watch = Watch::new(self);
         let queue = self.queue(&mut watch)?;
         let deadline = Instant::now() + BUSY_WAIT_MAX;
@@ -133,7 +133,7 @@ impl Tree {
     }
 
     /// Locks the store without waiting. The caller must complete any interrupted commit.
-    pub fn try_enter(&self) -> Result<Option<StoreGuard<'_>>, Error> {
+    pub(crate) fn try_enter(&self) -> Result<Option<StoreGuard<'_>>, Error> {
         let entered = self.try_data()?;
         Ok(entered.map(|(data, staging)| StoreGuard::new(self, staging, data, None)))
     }

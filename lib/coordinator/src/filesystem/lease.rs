@@ -31,7 +31,7 @@ const GRACE: f64 = 1.05;
 
 /// The last observed notes of locks that other processes hold.
 #[derive(Debug, Default)]
-pub struct Sightings(Mutex<BTreeMap<String, Sighting>>);
+pub(crate) struct Sightings(Mutex<BTreeMap<String, Sighting>>);
 
 #[derive(Debug)]
 struct Sighting {
@@ -48,7 +48,7 @@ impl Sightings {
     }
 
     /// Records the note without locking the store, so that its age is counted as early as possible.
-    pub fn look(&self, tree: &Tree, path: &str) {
+    pub(crate) fn look(&self, tree: &Tree, path: &str) {
         let note = fs::read(tree.lock_of(path)).unwrap_or_default();
         if Beat::parse(&note).is_some() {
             self.see(path, &note);
@@ -75,7 +75,7 @@ impl Sightings {
 }
 
 /// A lock of this process.
-pub struct FileLock {
+pub(super) struct FileLock {
     own: Own,
     renewer: Renewer,
     os: Arc<OsLock>,
@@ -95,13 +95,13 @@ struct Own {
 }
 
 /// A lock that was just taken, without a task that renews it yet.
-pub struct Taken {
+pub(super) struct Taken {
     own: Own,
     os: Arc<OsLock>,
 }
 
 /// Acquires the lock, or returns why it is unavailable.
-pub fn take(
+pub(crate) fn take(
     store: FileSystem,
     locked: &StoreGuard<'_>,
     path: String,
@@ -161,7 +161,7 @@ fn replace(locked: &StoreGuard<'_>, file: &Path) -> Result<OsLock, Error> {
 }
 
 impl Taken {
-    pub fn keep(self) -> FileLock {
+    pub(super) fn keep(self) -> FileLock {
         let kept = self.own.clone();
         FileLock {
             renewer: Renewer::spawn(self.own.until, |validity| kept.kept(validity)),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The process that holds the lock of the store. Codis 3.2 writes only the first two fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct LockOwner {
+pub(crate) struct LockOwner {
     pub now: String,
     pub pid: u32,
     /// The boot ID of the host.
@@ -23,7 +23,7 @@ pub struct LockOwner {
 
 impl LockOwner {
     /// Describes this process.
-    pub fn new(staging: &str, entry: String) -> Self {
+    pub(super) fn new(staging: &str, entry: String) -> Self {
         Self {
             now: codis_runtime::host::now_rfc3339(),
             pid: process::id(),
@@ -35,13 +35,13 @@ impl LockOwner {
 
     /// Parses a note that a process of Codis HA wrote on this host. For another host, neither the
     /// state of the process nor its latest writes are visible.
-    pub fn of_this_host(note: &[u8]) -> Option<Self> {
+    pub(crate) fn of_this_host(note: &[u8]) -> Option<Self> {
         let owner: Self = serde_json::from_slice(note).ok()?;
         let is_here = !owner.entry.is_empty() && !BOOT.is_empty() && owner.boot == *BOOT;
         is_here.then_some(owner)
     }
 
-    pub fn text(&self) -> Vec<u8> {
+    pub(super) fn text(&self) -> Vec<u8> {
         serde_json::to_vec_pretty(self).unwrap_or_default()
     }
 }
@@ -55,7 +55,7 @@ static BOOT: LazyLock<String> = LazyLock::new(|| {
 /// The process that holds the lock of a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Beat {
+pub(crate) struct Beat {
     pub now: String,
     pub pid: u32,
     /// Uniquely identifies this acquisition of the lock.
@@ -67,7 +67,7 @@ pub struct Beat {
 }
 
 impl Beat {
-    pub fn first(holder: String, lease: Duration) -> Self {
+    pub(super) fn first(holder: String, lease: Duration) -> Self {
         Self {
             now: codis_runtime::host::now_rfc3339(),
             pid: process::id(),
@@ -77,7 +77,7 @@ impl Beat {
         }
     }
 
-    pub fn next(&self) -> Self {
+    pub(super) fn next(&self) -> Self {
         Self {
             now: codis_runtime::host::now_rfc3339(),
             beat: self.beat + 1,
@@ -86,18 +86,18 @@ impl Beat {
     }
 
     /// Returns `None` for a note in another format, or an incomplete one.
-    pub fn parse(note: &[u8]) -> Option<Self> {
+    pub(super) fn parse(note: &[u8]) -> Option<Self> {
         let beat: Self = serde_json::from_slice(note).ok()?;
         (beat.lease_ms > 0).then_some(beat)
     }
 
-    pub fn text(&self) -> Vec<u8> {
+    pub(super) fn text(&self) -> Vec<u8> {
         serde_json::to_vec_pretty(self).unwrap_or_default()
     }
 }
 
 /// Formats a note as one line of an error message, with advice if its process is stopped.
-pub fn shown(note: &[u8]) -> String {
+pub(crate) fn shown(note: &[u8]) -> String {
     let owner: LockOwner = serde_json::from_slice(note).unwrap_or_default();
     let pid = owner.pid;
     if pid == 0 {
@@ -119,7 +119,7 @@ pub fn shown(note: &[u8]) -> String {
 }
 
 /// Returns true if Linux reports that a signal has stopped the process.
-pub fn is_stopped(pid: u32) -> bool {
+pub(crate) fn is_stopped(pid: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = stat.rsplit_once(") ").map(|(_, rest)| rest);
     state.is_some_and(|state| state.starts_with(['T', 't']))

@@ -24,7 +24,7 @@ const WAITING_MAX: usize = 1024;
 
 /// The queue of one process.
 #[derive(Debug)]
-pub struct OperationQueue {
+pub(crate) struct OperationQueue {
     tree: Arc<Tree>,
     jobs: mpsc::Sender<Job>,
 }
@@ -41,7 +41,7 @@ struct Job {
 
 impl OperationQueue {
     /// Starts the thread, which ends when this is dropped.
-    pub fn start(tree: Tree) -> std::io::Result<Self> {
+    pub(super) fn start(tree: Tree) -> std::io::Result<Self> {
         let tree = Arc::new(tree);
         let (jobs, mut waiting) = mpsc::channel::<Job>(WAITING_MAX);
         let theirs = tree.clone();
@@ -61,12 +61,12 @@ impl OperationQueue {
         Ok(Self { tree, jobs })
     }
 
-    pub fn tree(&self) -> &Arc<Tree> {
+    pub(crate) fn tree(&self) -> &Arc<Tree> {
         &self.tree
     }
 
     /// Runs `operation` with the store locked.
-    pub async fn run<T: Send + 'static>(
+    pub(super) async fn run<T: Send + 'static>(
         &self,
         operation: impl FnOnce(&StoreGuard<'_>) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
@@ -92,7 +92,7 @@ impl OperationQueue {
 
     /// Like `run`, for a destructor: blocks for at most `wait_max`. After a timeout the operation
     /// still runs in its turn.
-    pub fn run_soon(
+    pub(crate) fn run_soon(
         &self,
         wait_max: Duration,
         operation: impl FnOnce(&StoreGuard<'_>) + Send + 'static,

@@ -16,13 +16,13 @@ const LOOK_PERIOD: Duration = Duration::from_millis(50);
 
 /// A locked file. It contains the holder's note while it is held, and is empty afterwards.
 #[derive(Debug)]
-pub struct OsLock {
+pub(crate) struct OsLock {
     file: File,
 }
 
 impl OsLock {
     /// Locks `file`, or returns `None` if it is already locked.
-    pub fn try_acquire(file: &Path) -> io::Result<Option<Self>> {
+    pub(crate) fn try_acquire(file: &Path) -> io::Result<Option<Self>> {
         let file = open(file)?;
         match file.try_lock() {
             Ok(()) => Ok(Some(Self { file })),
@@ -32,7 +32,7 @@ impl OsLock {
     }
 
     /// Returns true if `file` is locked.
-    pub fn is_held(file: &Path) -> io::Result<bool> {
+    pub(super) fn is_held(file: &Path) -> io::Result<bool> {
         match open(file)?.try_lock_shared() {
             Ok(()) => Ok(false),
             Err(TryLockError::WouldBlock) => Ok(true),
@@ -42,7 +42,7 @@ impl OsLock {
 
     /// Waits in the kernel's queue, calling `waits` periodically. Returns `None` as soon as `waits`
     /// returns false.
-    pub fn queue(file: &Path, mut waits: impl FnMut() -> bool) -> io::Result<Option<Self>> {
+    pub(super) fn queue(file: &Path, mut waits: impl FnMut() -> bool) -> io::Result<Option<Self>> {
         if let Some(held) = Self::try_acquire(file)? {
             return Ok(Some(held));
         }
@@ -65,7 +65,7 @@ impl OsLock {
     }
 
     /// Replaces the note that names the holder. A failed write leaves the file empty.
-    pub fn sign(&self, note: &[u8]) -> io::Result<()> {
+    pub(crate) fn sign(&self, note: &[u8]) -> io::Result<()> {
         self.file.set_len(0)?;
         self.file.write_all_at(note, 0).inspect_err(|_| {
             let _ = self.file.set_len(0);
@@ -73,7 +73,7 @@ impl OsLock {
     }
 
     /// Whether the locked file is the one at `path`.
-    pub fn is_at(&self, path: &Path) -> io::Result<bool> {
+    pub(crate) fn is_at(&self, path: &Path) -> io::Result<bool> {
         let own = self.file.metadata()?;
         match fs::metadata(path) {
             Ok(there) => Ok((own.dev(), own.ino()) == (there.dev(), there.ino())),

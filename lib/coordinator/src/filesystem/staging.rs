@@ -26,7 +26,7 @@ const JOURNAL: &str = "journal-";
 
 /// The staging directory of this process, created on demand.
 #[derive(Debug)]
-pub struct StagingDir {
+pub(crate) struct StagingDir {
     temp: PathBuf,
     name: Mutex<Option<String>>,
     names: AtomicU64,
@@ -34,7 +34,7 @@ pub struct StagingDir {
 
 /// A staged file; it is removed unless it becomes a record.
 #[derive(Debug)]
-pub struct Staged {
+pub(crate) struct Staged {
     file: PathBuf,
     kept: bool,
 }
@@ -42,22 +42,22 @@ pub struct Staged {
 impl Staged {
     /// Returns true if the file still exists, which it does unless this process stalled and its
     /// directory was moved away.
-    pub fn is_there(&self) -> bool {
+    pub(crate) fn is_there(&self) -> bool {
         fs::symlink_metadata(&self.file).is_ok()
     }
 
-    pub fn file(&self) -> &Path {
+    pub(super) fn file(&self) -> &Path {
         &self.file
     }
 
     /// Its name in the staging directory.
-    pub fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         let name = self.file.file_name().unwrap_or_default();
         name.to_string_lossy().into_owned()
     }
 
     /// Keeps the file for the process that applies the journal.
-    pub fn keep(mut self) {
+    pub(super) fn keep(mut self) {
         self.kept = true;
     }
 }
@@ -71,7 +71,7 @@ impl Drop for Staged {
 }
 
 impl StagingDir {
-    pub fn new(temp: &Path) -> Self {
+    pub(super) fn new(temp: &Path) -> Self {
         Self {
             temp: temp.to_owned(),
             name: Mutex::new(None),
@@ -80,16 +80,16 @@ impl StagingDir {
     }
 
     /// The directory of all staging directories.
-    pub fn temp(&self) -> &Path {
+    pub(crate) fn temp(&self) -> &Path {
         &self.temp
     }
 
-    pub fn dir(&self, name: &str) -> PathBuf {
+    pub(super) fn dir(&self, name: &str) -> PathBuf {
         self.temp.join(name)
     }
 
     /// Returns a name that is unique across all stores.
-    pub fn fresh_name(&self) -> String {
+    pub(crate) fn fresh_name(&self) -> String {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -99,7 +99,7 @@ impl StagingDir {
     }
 
     /// Returns the name of the staging directory, creating a new one if it is missing.
-    pub fn prepare(&self) -> Result<String, Error> {
+    pub(super) fn prepare(&self) -> Result<String, Error> {
         let mut name = self.name();
         match &*name {
             Some(name) if self.dir(name).is_dir() => Ok(name.clone()),
@@ -108,7 +108,7 @@ impl StagingDir {
     }
 
     /// Like `prepare`, but returns `None` for a process that has never written.
-    pub fn prepared(&self) -> Result<Option<String>, Error> {
+    pub(crate) fn prepared(&self) -> Result<Option<String>, Error> {
         let had = self.name().is_some();
         had.then(|| self.prepare()).transpose()
     }
@@ -126,7 +126,7 @@ impl StagingDir {
     }
 
     /// Writes `value` to a staged file, not yet synced. For use without the store's lock.
-    pub fn stage(&self, value: &[u8]) -> Result<(Staged, File), Error> {
+    pub(super) fn stage(&self, value: &[u8]) -> Result<(Staged, File), Error> {
         loop {
             let staging = self.prepare()?;
             match self.stage_on(&staging, "", value) {
@@ -139,7 +139,7 @@ impl StagingDir {
     }
 
     /// Like `stage`, in the given staging directory, which must exist.
-    pub fn stage_on(
+    pub(crate) fn stage_on(
         &self,
         staging: &str,
         prefix: &str,
@@ -155,14 +155,18 @@ impl StagingDir {
     }
 
     /// Stages a journal.
-    pub fn stage_journal(&self, staging: &str, text: &[u8]) -> Result<(Staged, File), Error> {
+    pub(crate) fn stage_journal(
+        &self,
+        staging: &str,
+        text: &[u8],
+    ) -> Result<(Staged, File), Error> {
         self.stage_on(staging, JOURNAL, text)
     }
 
     /// Moves the staging directory `name` of another process away, so that only this process can
     /// use it. Returns its new name, or `None` if it does not exist, which means that its owner has
     /// no change in progress.
-    pub fn take_away(&self, name: &str) -> Result<Option<String>, Error> {
+    pub(crate) fn take_away(&self, name: &str) -> Result<Option<String>, Error> {
         let Some(now) = self.find(name)? else {
             return Ok(None);
         };
@@ -188,7 +192,7 @@ impl StagingDir {
 
     /// Creates an empty replacement for a missing staging directory, named as by
     /// [`StagingDir::take_away`].
-    pub fn successor(&self, name: &str) -> Result<String, Error> {
+    pub(super) fn successor(&self, name: &str) -> Result<String, Error> {
         let moved = format!("{}{MOVED}{}", origin(name), self.fresh_name());
         let dir = self.dir(&moved);
         fs::create_dir(&dir).map_err(io_error("make directory", &dir))?;
@@ -197,7 +201,7 @@ impl StagingDir {
 
     /// Removes a staging directory that was moved away, with its files, so that a hung system call
     /// of its owner finds neither.
-    pub fn clear(&self, moved: &str) -> Result<(), Error> {
+    pub(super) fn clear(&self, moved: &str) -> Result<(), Error> {
         let dir = self.dir(moved);
         match fs::remove_dir_all(&dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -220,7 +224,7 @@ impl StagingDir {
 
     /// Removes the leftovers of dead writers. Errors are ignored: they must not prevent opening the
     /// store.
-    pub fn sweep(&self) {
+    pub(super) fn sweep(&self) {
         for entry in fs::read_dir(&self.temp).into_iter().flatten().flatten() {
             let path = entry.path();
             if !is_old(&path) {
@@ -266,7 +270,7 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>, Error> {
 }
 
 /// Removes a file that may be gone already.
-pub fn remove_file(file: &Path) -> Result<(), Error> {
+pub(crate) fn remove_file(file: &Path) -> Result<(), Error> {
     match fs::remove_file(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(io_error("delete", file)),

@@ -14,7 +14,7 @@ use super::{Error, io_error, sync_dir};
 /// Permits reads and writes until it is dropped, or until this process stalls and another one takes
 /// the store over. After a takeover every change fails with [`Error::Taken`].
 #[derive(Debug)]
-pub struct StoreGuard<'t> {
+pub(crate) struct StoreGuard<'t> {
     tree: &'t Tree,
     /// Named in the note; a process that only reads has none.
     staging: Option<String>,
@@ -32,7 +32,7 @@ impl Deref for StoreGuard<'_> {
 }
 
 impl<'t> StoreGuard<'t> {
-    pub fn new(
+    pub(super) fn new(
         tree: &'t Tree,
         staging: Option<String>,
         data: OsLock,
@@ -47,7 +47,7 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// Checks that the store has not been taken over, so that earlier reads are consistent.
-    pub fn check(&self) -> Result<(), Error> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         let file = &self.tree.lock_file;
         match self.data.is_at(file).map_err(io_error("look up", file))? {
             true => Ok(()),
@@ -56,19 +56,19 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// The error of a change after the staging directory was moved away.
-    pub fn taken(&self) -> Error {
+    pub(super) fn taken(&self) -> Error {
         Error::Taken {
             store: self.tree.root().to_owned(),
         }
     }
 
     /// The staging directory of this process.
-    pub fn own_staging(&self) -> Result<&str, Error> {
+    pub(crate) fn own_staging(&self) -> Result<&str, Error> {
         self.staging.as_deref().ok_or_else(|| self.taken())
     }
 
     /// Writes and syncs `value` in the staging directory.
-    pub fn stage(&self, value: &[u8]) -> Result<Staged, Error> {
+    pub(super) fn stage(&self, value: &[u8]) -> Result<Staged, Error> {
         let (staged, file) =
             self.taken_or(self.tree.staging.stage_on(self.own_staging()?, "", value))?;
         self.tree.sync_staged(&[file])?;
@@ -76,7 +76,7 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// Writes and syncs a journal in the staging directory.
-    pub fn stage_journal(&self, text: &[u8]) -> Result<Staged, Error> {
+    pub(crate) fn stage_journal(&self, text: &[u8]) -> Result<Staged, Error> {
         let staged = self.tree.staging.stage_journal(self.own_staging()?, text);
         let (staged, file) = self.taken_or(staged)?;
         self.tree.sync_staged(&[file])?;
@@ -100,7 +100,7 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// Renames from or to `staging`. Returns false if there was nothing to rename.
-    pub fn shift(&self, staging: &str, from: &Path, to: &Path) -> Result<bool, Error> {
+    pub(super) fn shift(&self, staging: &str, from: &Path, to: &Path) -> Result<bool, Error> {
         match fs::rename(from, to) {
             Ok(()) => Ok(true),
             Err(error) if is_missing(&error) => match self.has_staging(staging) {
@@ -112,7 +112,7 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// Replaces `target`, a file of the store, with the staged file.
-    pub fn put(&self, staged: Staged, target: &Path) -> Result<(), Error> {
+    pub(super) fn put(&self, staged: Staged, target: &Path) -> Result<(), Error> {
         match self.shift(self.own_staging()?, staged.file(), target)? {
             true => {
                 staged.keep();
@@ -128,13 +128,13 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// Replaces the record atomically: a reader without a lock sees the old value or the new one.
-    pub fn place(&self, staged: Staged, path: &str) -> Result<(), Error> {
+    pub(super) fn place(&self, staged: Staged, path: &str) -> Result<(), Error> {
         self.put(staged, &self.tree.file(path))?;
         sync_dir(&self.tree.parent(path))
     }
 
     /// Removes a record, or a directory that is empty.
-    pub fn remove(&self, path: &str) -> Result<(), Error> {
+    pub(super) fn remove(&self, path: &str) -> Result<(), Error> {
         match self.remove_unsynced(self.own_staging()?, path)? {
             true => sync_dir(&self.tree.parent(path)),
             false => Ok(()),
@@ -142,7 +142,7 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// Removes a record by moving it to `staging`; the caller syncs. Returns true if it existed.
-    pub fn remove_unsynced(&self, staging: &str, path: &str) -> Result<bool, Error> {
+    pub(crate) fn remove_unsynced(&self, staging: &str, path: &str) -> Result<bool, Error> {
         let target = self.tree.file(path);
         match fs::symlink_metadata(&target) {
             // An empty directory holds no record, so its removal needs no fence.
@@ -161,7 +161,7 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// Removes a file of the store by moving it to `staging` first.
-    pub fn discard(&self, staging: &str, target: &Path) -> Result<bool, Error> {
+    pub(super) fn discard(&self, staging: &str, target: &Path) -> Result<bool, Error> {
         let dir = self.tree.staging.dir(staging);
         let waste = dir.join(format!("waste-{}", self.tree.staging.fresh_name()));
         let moved = self.shift(staging, target, &waste)?;
@@ -172,7 +172,7 @@ impl<'t> StoreGuard<'t> {
     }
 
     /// Creates the missing directories above a record, and syncs the parent of each.
-    pub fn make_parents(&self, operation: &'static str, path: &str) -> Result<(), Error> {
+    pub(crate) fn make_parents(&self, operation: &'static str, path: &str) -> Result<(), Error> {
         let data = self.tree.data();
         let parent = self.tree.parent(path);
         let in_store = parent.ancestors().take_while(|dir| *dir != data);

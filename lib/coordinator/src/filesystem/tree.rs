@@ -21,7 +21,7 @@ const SYNCS_MAX: usize = 8;
 
 /// The directories of one store.
 #[derive(Debug)]
-pub struct Tree {
+pub(crate) struct Tree {
     root: PathBuf,
     data: PathBuf,
     locks: PathBuf,
@@ -38,7 +38,7 @@ pub struct Tree {
 
 /// Detects a change of a record without reading it, because each value is a new file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fingerprint {
+pub(crate) struct Fingerprint {
     inode: u64,
     modified: (i64, i64),
     len: u64,
@@ -46,7 +46,7 @@ pub struct Fingerprint {
 
 /// The state of a path, for detecting changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Look {
+pub(crate) enum Look {
     Missing,
     Record(Fingerprint),
     Directory(Vec<String>),
@@ -54,12 +54,12 @@ pub enum Look {
 
 impl Tree {
     /// Returns true if the store in `root` has anything at or below `path`. It creates nothing.
-    pub fn has(root: &Path, path: &str) -> bool {
+    pub(super) fn has(root: &Path, path: &str) -> bool {
         root.join(DATA).join(path.trim_start_matches('/')).exists()
     }
 
     /// Creates the directories, without locking the store.
-    pub fn open(root: &Path, lease: Duration) -> Result<Self, Error> {
+    pub(super) fn open(root: &Path, lease: Duration) -> Result<Self, Error> {
         let temp = root.join("temp");
         let tree = Self {
             root: root.to_owned(),
@@ -82,22 +82,22 @@ impl Tree {
     }
 
     /// The directory of the store.
-    pub fn root(&self) -> &Path {
+    pub(crate) fn root(&self) -> &Path {
         &self.root
     }
 
     /// The directory of the records.
-    pub fn data(&self) -> &Path {
+    pub(super) fn data(&self) -> &Path {
         &self.data
     }
 
     /// Returns the lock file of a path.
-    pub fn lock_of(&self, path: &str) -> PathBuf {
+    pub(crate) fn lock_of(&self, path: &str) -> PathBuf {
         self.locks.join(format!("{}.lock", path::flat_name(path)))
     }
 
     /// Returns the error for a store that stayed locked for `waited`.
-    pub fn busy(&self, waited: Duration) -> Error {
+    pub(super) fn busy(&self, waited: Duration) -> Error {
         let file = match OsLock::is_held(&self.takeover_file) {
             Ok(true) => &self.takeover_file,
             _ => &self.lock_file,
@@ -110,7 +110,7 @@ impl Tree {
     }
 
     /// Returns the state of `path`. Needs no lock, and so may see part of a commit.
-    pub fn look(&self, path: &str) -> io::Result<Look> {
+    pub(crate) fn look(&self, path: &str) -> io::Result<Look> {
         let file = self.file(path);
         match fs::symlink_metadata(&file) {
             Ok(found) if found.is_dir() => {
@@ -132,11 +132,11 @@ impl Tree {
     }
 
     /// The file of a record.
-    pub fn file(&self, path: &str) -> PathBuf {
+    pub(super) fn file(&self, path: &str) -> PathBuf {
         self.data.join(path.trim_start_matches('/'))
     }
 
-    pub fn exists(&self, path: &str) -> Result<bool, Error> {
+    pub(super) fn exists(&self, path: &str) -> Result<bool, Error> {
         let file = self.file(path);
         match fs::symlink_metadata(&file) {
             Ok(_) => Ok(true),
@@ -145,7 +145,7 @@ impl Tree {
         }
     }
 
-    pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, Error> {
+    pub(super) fn read(&self, path: &str) -> Result<Option<Vec<u8>>, Error> {
         let file = self.file(path);
         match fs::read(&file) {
             Ok(value) => Ok(Some(value)),
@@ -157,7 +157,7 @@ impl Tree {
         }
     }
 
-    pub fn list(&self, path: &str) -> Result<Vec<String>, Error> {
+    pub(super) fn list(&self, path: &str) -> Result<Vec<String>, Error> {
         let dir = self.file(path);
         let entries = match fs::read_dir(&dir) {
             Ok(entries) => entries,
@@ -183,7 +183,7 @@ impl Tree {
     }
 
     /// Returns the records in a directory; none if it is missing.
-    pub fn read_dir(&self, path: &str) -> Result<Vec<(String, Vec<u8>)>, Error> {
+    pub(super) fn read_dir(&self, path: &str) -> Result<Vec<(String, Vec<u8>)>, Error> {
         let mut records = Vec::new();
         for child in self.list(path)? {
             match self.read(&child) {
@@ -198,7 +198,7 @@ impl Tree {
 
     /// Syncs staged files in parallel, because file systems merge concurrent syncs: on ext4, 32
     /// files take a tenth of the sequential time.
-    pub fn sync_staged(&self, files: &[fs::File]) -> Result<(), Error> {
+    pub(crate) fn sync_staged(&self, files: &[fs::File]) -> Result<(), Error> {
         let sync = |files: &[fs::File]| files.iter().try_for_each(fs::File::sync_all);
         let each = files.len().div_ceil(SYNCS_MAX).max(1);
         let mut parts = files.chunks(each);
@@ -224,13 +224,13 @@ impl Tree {
     }
 
     /// The directory that a record is in.
-    pub fn parent(&self, path: &str) -> PathBuf {
+    pub(super) fn parent(&self, path: &str) -> PathBuf {
         let file = self.file(path);
         file.parent().unwrap_or(&self.data).to_owned()
     }
 
     /// Checks that `path` is not a directory and that none of its ancestors is a record.
-    pub fn check_put(&self, operation: &'static str, path: &str) -> Result<(), Error> {
+    pub(crate) fn check_put(&self, operation: &'static str, path: &str) -> Result<(), Error> {
         match fs::metadata(self.file(path)) {
             Ok(found) if found.is_dir() => Err(kind(operation, path, DIRECTORY)),
             Err(error) if error.kind() == ErrorKind::NotADirectory => {
@@ -241,7 +241,7 @@ impl Tree {
     }
 
     /// Checks that `path` is not a non-empty directory.
-    pub fn check_remove(&self, operation: &'static str, path: &str) -> Result<(), Error> {
+    pub(crate) fn check_remove(&self, operation: &'static str, path: &str) -> Result<(), Error> {
         let below = fs::read_dir(self.file(path)).map(|mut below| below.next().is_some());
         match below {
             Ok(true) => Err(kind(operation, path, DIRECTORY_NOT_EMPTY)),
@@ -255,6 +255,6 @@ fn broken() -> io::Error {
 }
 
 /// Returns true if the path does not exist, including when an ancestor is a file.
-pub fn is_missing(error: &io::Error) -> bool {
+pub(crate) fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }

@@ -15,17 +15,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The locks of one session and its successors, by path.
 #[derive(Clone, Debug, Default)]
-pub struct Claims(Arc<Mutex<BTreeSet<String>>>);
+pub(crate) struct Claims(Arc<Mutex<BTreeSet<String>>>);
 
 /// Reserves a lock for one caller until it is dropped.
-pub struct Claim {
+pub(crate) struct Claim {
     claims: Claims,
     path: String,
 }
 
 impl Claims {
     /// Claims the lock at `path`, unless another caller in this process has claimed it.
-    pub fn claim(&self, path: &str) -> Option<Claim> {
+    pub(super) fn claim(&self, path: &str) -> Option<Claim> {
         let is_free = self.paths().insert(path.to_owned());
         is_free.then(|| Claim {
             claims: self.clone(),

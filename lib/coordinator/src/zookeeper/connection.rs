@@ -28,7 +28,7 @@ const TLS_SCHEME: &str = "tls://";
 
 /// A connection to an ensemble, established on demand.
 #[derive(Debug)]
-pub struct Connection {
+pub(crate) struct Connection {
     /// `host:port,host:port`.
     servers: String,
     /// The node that all paths are below; empty for the root.
@@ -44,7 +44,7 @@ pub struct Connection {
 
 impl Connection {
     /// Parses `host:port,host:port/root`. The prefix `tls://`, or files after a `?`, select TLS.
-    pub fn parse(
+    pub(super) fn parse(
         addr: &str,
         auth: Option<Credentials>,
         session: Duration,
@@ -79,12 +79,12 @@ impl Connection {
     }
 
     /// Returns true if nodes get ACLs that admit only our user.
-    pub const fn is_private(&self) -> bool {
+    pub(crate) const fn is_private(&self) -> bool {
         self.auth.is_some()
     }
 
     /// Returns the length of the root, which the servers see in front of every path.
-    pub const fn root_bytes(&self) -> usize {
+    pub(crate) const fn root_bytes(&self) -> usize {
         self.root.len()
     }
 
@@ -98,7 +98,7 @@ impl Connection {
 
     /// Runs `call` on a connected session, all within [`CALL_MAX`]. The caller interprets errors
     /// about the node; see [`Connection::explain`].
-    pub async fn call<T, F: Future<Output = Result<T, Fault>>>(
+    pub(super) async fn call<T, F: Future<Output = Result<T, Fault>>>(
         &self,
         operation: &'static str,
         path: &str,
@@ -110,13 +110,17 @@ impl Connection {
     }
 
     /// Returns a connected session, for several calls that must share one.
-    pub async fn session(&self, operation: &'static str, path: &str) -> Result<Client, Error> {
+    pub(super) async fn session(
+        &self,
+        operation: &'static str,
+        path: &str,
+    ) -> Result<Client, Error> {
         let deadline = Instant::now() + CALL_MAX;
         self.connected(operation, path, deadline).await
     }
 
     /// Runs `call` on the given session. Fails without effect if that session has ended.
-    pub async fn call_on<T, F: Future<Output = Result<T, Fault>>>(
+    pub(crate) async fn call_on<T, F: Future<Output = Result<T, Fault>>>(
         &self,
         session: &Client,
         operation: &'static str,
@@ -181,7 +185,7 @@ impl Connection {
     }
 
     /// Converts a connection failure or a rejection by the server into an error.
-    pub fn fault(&self, operation: &'static str, path: &str, fault: &Fault) -> Error {
+    pub(super) fn fault(&self, operation: &'static str, path: &str, fault: &Fault) -> Error {
         if is_about_connection(fault) {
             let (at, reason) = (self.at(operation, path), fault.to_string());
             return Error::Unanswered { at, reason };
@@ -200,7 +204,7 @@ impl Connection {
     }
 
     /// Converts an unexpected reply into an error.
-    pub fn explain(&self, operation: &'static str, path: &str, fault: &Fault) -> Error {
+    pub(super) fn explain(&self, operation: &'static str, path: &str, fault: &Fault) -> Error {
         let reason = match fault {
             Fault::NoAuth if self.auth.is_none() => "not authorized, and no user is set".to_owned(),
             other => other.to_string(),
@@ -209,13 +213,13 @@ impl Connection {
     }
 
     /// Returns the error for a request that the servers reject.
-    pub fn refused(&self, operation: &'static str, path: &str, reason: String) -> Error {
+    pub(super) fn refused(&self, operation: &'static str, path: &str, reason: String) -> Error {
         let at = self.at(operation, path);
         Error::Refused { at, reason }
     }
 
     /// Opens a session at each server, which is a write of the quorum.
-    pub async fn members(&self) -> Vec<Member> {
+    pub(super) async fn members(&self) -> Vec<Member> {
         let dialled = self.dialled().await.unwrap_or(Cow::Borrowed(&self.servers));
         let deadline = Instant::now() + SILENCE_MAX;
         let ask = |(addr, dialled): (String, String)| async move {
@@ -325,7 +329,7 @@ fn check_server(server: &str) -> Option<()> {
 }
 
 /// Returns true if no reply arrived, so that the outcome is unknown.
-pub fn is_about_connection(fault: &Fault) -> bool {
+pub(crate) fn is_about_connection(fault: &Fault) -> bool {
     matches!(
         fault,
         Fault::ConnectionLoss

@@ -35,7 +35,7 @@ const REQUEST_BYTES_MAX: usize = 0xf_ffff;
 const OPERATION_BYTES: usize = 64;
 
 /// Conditional changes of records, applied atomically.
-pub struct Batch<'a> {
+pub(crate) struct Batch<'a> {
     pub operation: &'static str,
     pub writes: &'a [Write<'a>],
     pub guards: &'a [Guard<'a>],
@@ -57,7 +57,7 @@ enum Tried {
 }
 
 /// Returns the data and metadata of a node, or `None` if it does not exist.
-pub async fn look(
+pub(crate) async fn look(
     connection: &Connection,
     operation: &'static str,
     path: &str,
@@ -73,7 +73,7 @@ pub async fn look(
 }
 
 /// Reads a node. The caller may run several of these reads concurrently.
-pub async fn see(client: &Client, path: &str) -> Result<Seen, Fault> {
+pub(crate) async fn see(client: &Client, path: &str) -> Result<Seen, Fault> {
     match client.get_data(path).await {
         Ok(found) => Ok(Some(found)),
         Err(Fault::NoNode) => Ok(None),
@@ -83,7 +83,7 @@ pub async fn see(client: &Client, path: &str) -> Result<Seen, Fault> {
 
 impl Batch<'_> {
     /// Applies the batch. Returns the time at which the successful transaction was sent.
-    pub async fn run(&self, connection: &Connection) -> Result<Instant, Error> {
+    pub(super) async fn run(&self, connection: &Connection) -> Result<Instant, Error> {
         let bytes = self.request_bytes(connection.root_bytes());
         if bytes > REQUEST_BYTES_MAX {
             let reason = format!(
@@ -327,7 +327,7 @@ fn leaf_acls(private: bool) -> [Acl; 1] {
 }
 
 /// The options for creating a directory.
-pub fn directory(private: bool) -> CreateOptions<'static> {
+pub(crate) fn directory(private: bool) -> CreateOptions<'static> {
     CreateMode::Persistent.with_acls(if private {
         Acls::creator_all()
     } else {

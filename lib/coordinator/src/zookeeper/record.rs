@@ -28,7 +28,7 @@ const ANY_VERSION: i32 = -1;
 const ROUNDS: u32 = 4;
 
 /// An ephemeral node of ours.
-pub struct Node {
+pub(crate) struct Node {
     own: Own,
     renewer: Renewer,
     /// Runs the cleanup that a destructor cannot await.
@@ -52,7 +52,7 @@ struct Own {
 impl Node {
     /// Creates a node that announces a process. An existing node must satisfy `expected`, and is
     /// replaced.
-    pub async fn create(
+    pub(super) async fn create(
         connection: &Arc<Connection>,
         path: &str,
         value: &[u8],
@@ -62,7 +62,7 @@ impl Node {
     }
 
     /// Like `create`, for a lock.
-    pub async fn lock(
+    pub(super) async fn lock(
         connection: &Arc<Connection>,
         path: &str,
         value: &[u8],
@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// Holds the claim until the node is deleted, or its deletion has failed.
-    pub fn claimed(mut self, claim: Claim) -> Self {
+    pub(super) fn claimed(mut self, claim: Claim) -> Self {
         self.claim = Some(claim);
         self
     }

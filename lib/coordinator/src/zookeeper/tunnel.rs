@@ -30,7 +30,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// A port that leads to a server. Open connections outlive it, so that a session can end properly.
 #[derive(Debug)]
-pub struct Tunnel {
+pub(crate) struct Tunnel {
     addr: SocketAddr,
     server: Arc<Server>,
     accepting: JoinHandle<()>,
@@ -47,7 +47,7 @@ struct Server {
 
 impl Tunnel {
     /// Opens a port for `server`, which is `host` or `host:port`.
-    pub async fn open(server: &str, certificates: Certificates) -> io::Result<Self> {
+    pub(super) async fn open(server: &str, certificates: Certificates) -> io::Result<Self> {
         let with_port = server.rsplit_once(':');
         let with_port = with_port.and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let (host, port) = with_port.unwrap_or((server, PORT_DEFAULT));
@@ -67,12 +67,12 @@ impl Tunnel {
     }
 
     /// Returns the address for the client library.
-    pub const fn addr(&self) -> SocketAddr {
+    pub(super) const fn addr(&self) -> SocketAddr {
         self.addr
     }
 
     /// Returns the server and the reason, if the latest connection failed.
-    pub fn failure(&self) -> Option<String> {
+    pub(super) fn failure(&self) -> Option<String> {
         let Server { host, port, .. } = &*self.server;
         let failure = self.server.failure().clone()?;
         Some(format!("{host}:{port}: {failure}"))

@@ -1,6 +1,6 @@
 //! Code that runs in child processes: see [`codis_bed::again`].
 
-pub mod stores;
+pub(crate) mod stores;
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@
 
 mod changes;
 mod commits;
-pub mod sessions;
+pub(crate) mod sessions;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,14 +25,14 @@ use self::sessions::contract_of_sessions;
 use codis_bed::wait::{WAIT_MAX, eventually};
 
 /// Two handles to one fresh, empty store, and what keeps it alive.
-pub struct Fresh {
+pub(crate) struct Fresh {
     pub one: Shared,
     pub other: Shared,
     pub _keep: Option<tempfile::TempDir>,
 }
 
 /// Runs the whole suite.
-pub async fn contract<F: Future<Output = Fresh>>(fresh: impl Fn() -> F) {
+pub(crate) async fn contract<F: Future<Output = Fresh>>(fresh: impl Fn() -> F) {
     records_are_created_once(&fresh().await).await;
     records_are_replaced_and_removed(&fresh().await).await;
     directories_are_listed(&fresh().await).await;

@@ -15,13 +15,13 @@ const ROOT_ONLY: &str = "/etcdserverpb.Maintenance/Status";
 const PERMISSION_DENIED: &str = "7";
 
 /// A proxy in front of a server.
-pub struct Front {
+pub(crate) struct Front {
     addr: String,
     task: JoinHandle<()>,
 }
 
 impl Front {
-    pub async fn before(server: String) -> Self {
+    pub(crate) async fn before(server: String) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         let task = tokio::spawn(async move {
@@ -33,7 +33,7 @@ impl Front {
         Self { addr, task }
     }
 
-    pub fn addr(&self) -> &str {
+    pub(crate) fn addr(&self) -> &str {
         &self.addr
     }
 }

@@ -7,7 +7,7 @@ use codis_cluster::testing::skip;
 
 /// Runs a test on each kind of server, in parallel because it mostly waits. A kind that is not
 /// installed is skipped.
-pub async fn on_both<F: Future<Output = ()> + Send + 'static>(test: fn(Kind) -> F) {
+pub(crate) async fn on_both<F: Future<Output = ()> + Send + 'static>(test: fn(Kind) -> F) {
     let runs = [Kind::Etcd, Kind::ZooKeeper].map(|kind| tokio::spawn(test(kind)));
     for run in runs {
         if let Err(error) = run.await {

@@ -168,7 +168,7 @@ pub struct BigKeys {
 
 impl BigKeys {
     /// The length of each list.
-    pub const KEPT: usize = 100;
+    pub(crate) const KEPT: usize = 100;
 
     /// Records a key. `SCAN` may return it more than once.
     pub fn note(&mut self, key: &KeyInfo) {

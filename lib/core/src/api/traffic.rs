@@ -36,7 +36,7 @@ impl Traffic {
     }
 
     /// Returns the bound and the count of each bucket.
-    pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
         self.latency.split(',').filter_map(|bucket| {
             let (bound, count) = bucket.split_once(':')?;
             Some((bound.parse().ok()?, count.parse().ok()?))

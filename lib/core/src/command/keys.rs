@@ -71,7 +71,7 @@ impl<T: AsRef<[u8]>> Args for [T] {
 }
 
 /// Indexes of keys in the order in which Redis lists them.
-pub type Positions =
+pub(crate) type Positions =
     Chain<Chain<option::IntoIter<usize>, StepBy<Range<usize>>>, option::IntoIter<usize>>;
 
 impl Keys {

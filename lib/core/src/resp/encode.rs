@@ -27,12 +27,12 @@ pub fn write_bulk(out: &mut impl BufMut, bytes: &[u8]) {
 }
 
 /// Writes the null bulk string.
-pub fn write_null_bulk(out: &mut impl BufMut) {
+pub(crate) fn write_null_bulk(out: &mut impl BufMut) {
     out.put_slice(b"$-1\r\n");
 }
 
 /// Writes the null array.
-pub fn write_null_array(out: &mut impl BufMut) {
+pub(crate) fn write_null_array(out: &mut impl BufMut) {
     out.put_slice(b"*-1\r\n");
 }
 
@@ -44,7 +44,7 @@ pub fn write_simple(out: &mut impl BufMut, text: &[u8]) {
 
 /// Writes an error; `text` starts with its code (`ERR`, `NOAUTH`, ...). Line ends inside of it
 /// become spaces, as they would end the reply.
-pub fn write_error(out: &mut impl BufMut, text: &[u8]) {
+pub(crate) fn write_error(out: &mut impl BufMut, text: &[u8]) {
     out.put_u8(b'-');
     put_line(out, text);
 }

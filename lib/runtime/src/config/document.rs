@@ -145,7 +145,7 @@ impl Document {
     }
 
     /// Returns true if `key` is set to anything but an empty string.
-    pub fn has_value(&self, key: &str) -> bool {
+    pub(crate) fn has_value(&self, key: &str) -> bool {
         let entry = self.entries.get(key);
         entry.is_some_and(|entry| entry.value.text() != Ok(""))
     }
@@ -240,7 +240,7 @@ impl Document {
     }
 
     /// Parses text as a `T`, and reports the error of `T`.
-    pub fn parsed<T: FromStr>(&mut self, key: &str, into: &mut T)
+    pub(crate) fn parsed<T: FromStr>(&mut self, key: &str, into: &mut T)
     where
         T::Err: Display,
     {

@@ -59,7 +59,7 @@ pub(super) enum Dial {
 
 impl Dial {
     /// Creates a pool that keeps these connections alive.
-    pub fn into_pool<B: Body<Data: Send> + Send>(self) -> legacy::Client<Self, B> {
+    pub(crate) fn into_pool<B: Body<Data: Send> + Send>(self) -> legacy::Client<Self, B> {
         legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
@@ -113,7 +113,7 @@ pub(super) struct External {
 
 impl External {
     /// Loads the authorities. `limit` applies to the TCP connection alone.
-    pub fn new(limit: Duration) -> Result<Self, rustls::Error> {
+    pub(super) fn new(limit: Duration) -> Result<Self, rustls::Error> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         let has_roots = !roots.is_empty();

@@ -26,7 +26,7 @@ use super::dial::{Dial, root_cause};
 use super::guard;
 
 /// How often a request has been forwarded, in decimal.
-pub const HOPS_HEADER: HeaderName = HeaderName::from_static("x-codis-hops");
+pub(crate) const HOPS_HEADER: HeaderName = HeaderName::from_static("x-codis-hops");
 /// The default limit of hops: front end, standby, leader, and one more while the leader changes.
 pub const HOPS_MAX: u32 = 4;
 

@@ -62,7 +62,7 @@ pub(super) struct Answer {
 pub(super) struct Busy(Arc<Permit>);
 
 impl Permits {
-    pub fn new(max: usize) -> Self {
+    pub(super) fn new(max: usize) -> Self {
         let all = All {
             max,
             table: Mutex::default(),
@@ -73,7 +73,7 @@ impl Permits {
 
     /// Returns a free permit, or that of the longest idle connection. Waits if all connections are
     /// busy.
-    pub async fn take(&self) -> Arc<Permit> {
+    pub(super) async fn take(&self) -> Arc<Permit> {
         loop {
             if let Some(permit) = self.try_take() {
                 return permit;
@@ -100,7 +100,7 @@ impl Permits {
     }
 
     /// Closes the longest idle connection. Returns false if none is idle.
-    pub fn end_one(&self) -> bool {
+    pub(crate) fn end_one(&self) -> bool {
         let mut table = self.all.table();
         let Some((_, end)) = table.idle.pop_first() else {
             return false;
@@ -127,12 +127,12 @@ impl Table {
 
 impl Permit {
     /// Waits until the permit is given to another connection.
-    pub async fn given_away(&self) {
+    pub(crate) async fn given_away(&self) {
         self.end.notified().await;
     }
 
     /// Protects the connection from eviction while a request is in progress.
-    pub fn busy(self: &Arc<Self>) -> Busy {
+    pub(super) fn busy(self: &Arc<Self>) -> Busy {
         let mut table = self.all.table();
         let idled = table.idle.remove(&self.turn.load(Ordering::Relaxed));
         if idled.is_some() {
@@ -166,7 +166,7 @@ impl Drop for Busy {
 }
 
 impl Answer {
-    pub const fn new(body: Body, busy: Busy) -> Self {
+    pub(super) const fn new(body: Body, busy: Busy) -> Self {
         Self { body, _busy: busy }
     }
 }

@@ -29,7 +29,7 @@ pub fn ok() -> Response {
 }
 
 /// The response to an unknown route or a wrong method.
-pub fn not_found() -> Response {
+pub(crate) fn not_found() -> Response {
     (StatusCode::NOT_FOUND, "404 page not found").into_response()
 }
 

@@ -29,7 +29,7 @@ pub(super) struct Secure {
 
 impl Secure {
     /// Returns `None` if the process has no TLS for HTTP.
-    pub fn of_process() -> Option<Self> {
+    pub(crate) fn of_process() -> Option<Self> {
         tls::http_port().map(|(mode, tls)| Self {
             mode,
             tls,
@@ -38,7 +38,7 @@ impl Secure {
     }
 
     /// Returns the stream and the routes that serve it: plaintext may get only an explanation.
-    pub async fn accept(
+    pub(super) async fn accept(
         &self,
         tcp: TcpStream,
         peer: SocketAddr,

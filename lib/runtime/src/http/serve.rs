@@ -26,7 +26,7 @@ use crate::tls::Stream;
 /// The maximum number of connections. At the limit, the longest idle one is closed.
 pub const CONNECTIONS_MAX: usize = 4096;
 /// How long requests in flight may continue after shutdown is requested.
-pub const DRAIN_MAX: Duration = Duration::from_secs(5);
+pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// The timeout for request headers, which is also the idle timeout. It exceeds that of Codis 3.2
 /// clients (60 s), so that the client closes an idle connection first.
 const HEAD_MAX: Duration = Duration::from_secs(75);

@@ -25,7 +25,7 @@ pub const REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Wraps the routes in all middleware of [`super::serve()`], except the removal of a trailing
 /// slash.
-pub fn app(guarded: Guarded) -> Router {
+pub(crate) fn app(guarded: Guarded) -> Router {
     let Guarded { router, guard } = guarded;
     router
         .layer(middleware::from_fn(handled))

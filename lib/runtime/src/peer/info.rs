@@ -25,7 +25,7 @@ impl Info {
 
     /// Adds `maxmemory`, for a server whose `INFO` lacks it.
     #[must_use]
-    pub fn with_maxmemory(mut self, value: Option<String>) -> Self {
+    pub(crate) fn with_maxmemory(mut self, value: Option<String>) -> Self {
         self.maxmemory = value;
         self
     }

@@ -114,7 +114,7 @@ impl Peer {
 }
 
 /// Returns true if an error reply, without its `-`, denies a right.
-pub fn is_denial(reply: &str) -> bool {
+pub(crate) fn is_denial(reply: &str) -> bool {
     reply.starts_with(DENIED)
 }
 

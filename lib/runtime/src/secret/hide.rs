@@ -49,7 +49,7 @@ pub fn without_login(url: &str) -> String {
 
 /// Returns true if an address, or a list of them, has `USER:PASSWORD@` before a host. An `@` in
 /// the path after a valid `HOST:PORT` does not count.
-pub fn has_login(addr: &str) -> bool {
+pub(crate) fn has_login(addr: &str) -> bool {
     let Some((head, _)) = addr.rsplit_once('@') else {
         return false;
     };

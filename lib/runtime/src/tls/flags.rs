@@ -71,7 +71,7 @@ impl Flags {
     ///
     /// # Errors
     /// As [`Self::options`].
-    pub fn options_from(
+    pub(crate) fn options_from(
         &self,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Options, Error> {

@@ -9,14 +9,14 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 /// A server that stops when it is dropped.
-pub struct Server {
+pub(crate) struct Server {
     pub addr: SocketAddr,
     pub shutdown: Shutdown,
     pub task: JoinHandle<()>,
 }
 
 impl Server {
-    pub async fn start(routes: impl Into<Guarded>) -> Self {
+    pub(crate) async fn start(routes: impl Into<Guarded>) -> Self {
         let routes = routes.into();
         let listener = http::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
@@ -31,14 +31,14 @@ impl Server {
     }
 
     /// Sends a request without a body on a new connection, and returns the whole response.
-    pub async fn ask(&self, method: &str, path: &str) -> String {
+    pub(crate) async fn ask(&self, method: &str, path: &str) -> String {
         self.send(&format!(
             "{method} {path} HTTP/1.1\r\nHost: t\r\nConnection: close\r\n\r\n"
         ))
         .await
     }
 
-    pub async fn send(&self, request: &str) -> String {
+    pub(crate) async fn send(&self, request: &str) -> String {
         let mut stream = TcpStream::connect(self.addr).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = Vec::new();

@@ -7,7 +7,7 @@ const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 
 /// Returns the registers, or `None` if the string is not a HyperLogLog.
-pub fn registers(string: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn registers(string: &[u8]) -> Option<Vec<u8>> {
     let (header, mut data) = string.split_at_checked(HEADER_BYTES)?;
     let encoding = *header.strip_prefix(b"HYLL")?.first()?;
     let mut registers = Vec::with_capacity(REGISTERS);

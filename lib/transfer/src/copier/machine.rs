@@ -23,10 +23,10 @@ use crate::ledger::{Ledger, Routes};
 use crate::read::Read;
 use crate::request::Failure;
 use crate::slots::Slots;
-pub use doubts::FLUSHED;
-pub use pass::{Ending, Overloaded, snapshot_pays};
+pub(crate) use doubts::FLUSHED;
+pub(crate) use pass::{Ending, Overloaded, snapshot_pays};
 use pass::{Pass, Waiting};
-pub use phase::Goals;
+pub(crate) use phase::Goals;
 use reads::InFlight;
 
 /// How long a copier waits for its first slot, and for another one after its last.
@@ -35,7 +35,7 @@ const NEXT_SLOT_MAX: Duration = Duration::from_secs(1);
 
 /// What the copier must do. `T` identifies a copy request.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Effect<T> {
+pub(crate) enum Effect<T> {
     /// Answer a copy request.
     Answer(T, Result<(), Failure>),
     /// Close the connection of the snapshot, which ends the child process of the source.
@@ -54,7 +54,7 @@ pub enum Effect<T> {
 
 /// The state of the copies of one source. Targets are identified by their index.
 #[derive(Debug)]
-pub struct Machine<T> {
+pub(crate) struct Machine<T> {
     /// The target of each slot, and the state of the written keys.
     pub ledger: Ledger,
     /// Reads that are not sent yet.
@@ -81,7 +81,7 @@ pub struct Machine<T> {
 
 impl<T> Machine<T> {
     /// Creates a machine that follows no slot.
-    pub fn new(now: Time) -> Self {
+    pub(super) fn new(now: Time) -> Self {
         Self {
             ledger: Ledger::default(),
             todo: VecDeque::new(),
@@ -99,27 +99,27 @@ impl<T> Machine<T> {
     }
 
     /// Allows reads without a replication stream, because no client writes to the source.
-    pub const fn assume_idle(&mut self) {
+    pub(super) const fn assume_idle(&mut self) {
         self.may_read = true;
     }
 
     /// Ends passes without waiting for the replicas of the targets.
-    pub const fn skip_replicas(&mut self) {
+    pub(crate) const fn skip_replicas(&mut self) {
         self.waits_for_replicas = false;
     }
 
     /// Returns the next effect.
-    pub fn poll_effect(&mut self) -> Option<Effect<T>> {
+    pub(super) fn poll_effect(&mut self) -> Option<Effect<T>> {
         self.effects.pop_front()
     }
 
     /// Returns when the next pass is due, or the replicas must be checked.
-    pub fn poll_timeout(&self) -> Option<Time> {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
         self.pass.as_ref().unwrap_or(&self.next).deadline()
     }
 
     /// Returns true if no slot has been followed for so long that the copier ends.
-    pub fn poll_finished(&mut self, now: Time) -> bool {
+    pub(crate) fn poll_finished(&mut self, now: Time) -> bool {
         if !self.ledger.routes.is_empty() {
             self.ends = now + NEXT_SLOT_MAX;
         }
@@ -128,7 +128,7 @@ impl<T> Machine<T> {
 
     /// Adopts the current pins of the product. If they have changed, all copies end: they have
     /// picked their keys by the old ones.
-    pub fn handle_pins(&mut self, pins: Pins) {
+    pub(crate) fn handle_pins(&mut self, pins: Pins) {
         if *self.ledger.routes.pins() == pins {
             return;
         }
@@ -140,7 +140,7 @@ impl<T> Machine<T> {
     }
 
     /// Adds slots to the next pass. `queued` is the number of all slots that will be requested.
-    pub fn handle_copy(
+    pub(crate) fn handle_copy(
         &mut self,
         now: Time,
         slots: Vec<SlotId>,
@@ -163,7 +163,7 @@ impl<T> Machine<T> {
     }
 
     /// Checks that slots are copied and followed, so that they can be completed.
-    pub fn check_copied(&self, slots: &[SlotId]) -> Result<(), Failure> {
+    pub(crate) fn check_copied(&self, slots: &[SlotId]) -> Result<(), Failure> {
         let is_copied = |slot: &SlotId| {
             let is_in_pass = self.passes().any(|pass| pass.slots.contains(*slot));
             self.ledger.routes.get(*slot).is_some() && !is_in_pass
@@ -177,7 +177,7 @@ impl<T> Machine<T> {
 
     /// Returns the answer to a completion whose last changes were copied. `failures` has the
     /// targets that did not confirm them. The slots stay followed if the request was cancelled.
-    pub fn handle_completed(
+    pub(crate) fn handle_completed(
         &mut self,
         slots: &[SlotId],
         failures: &BTreeMap<usize, Failure>,
@@ -198,7 +198,7 @@ impl<T> Machine<T> {
     }
 
     /// Ends the copies at a target that failed. Returns true if it had any.
-    pub fn handle_target_failure(&mut self, target: usize, failure: &Failure) -> bool {
+    pub(crate) fn handle_target_failure(&mut self, target: usize, failure: &Failure) -> bool {
         let is_affected = |slot: &SlotId| self.ledger.routes.get(*slot) == Some(target);
         let slots: Vec<SlotId> = SlotId::all().filter(is_affected).collect();
         if slots.is_empty() {
@@ -211,7 +211,7 @@ impl<T> Machine<T> {
 
     /// Ends the copies whose requests were cancelled before their answer, and frees the ledger's
     /// entries of all slots that are no longer followed.
-    pub fn handle_cancelled(&mut self, is_cancelled: impl Fn(&T) -> bool) {
+    pub(crate) fn handle_cancelled(&mut self, is_cancelled: impl Fn(&T) -> bool) {
         let waiting = self.passes().flat_map(|pass| &pass.waiting);
         let cancelled = waiting.filter(|it| is_cancelled(&it.request));
         let slots: Vec<SlotId> = cancelled.flat_map(|it| it.slots.clone()).collect();
@@ -222,14 +222,14 @@ impl<T> Machine<T> {
     }
 
     /// Ends the copies of slots, and records the reason for later requests.
-    pub fn fail(&mut self, slots: &[SlotId], failure: &Failure) {
+    pub(super) fn fail(&mut self, slots: &[SlotId], failure: &Failure) {
         self.lost
             .extend(slots.iter().map(|slot| (*slot, failure.clone())));
         self.unfollow(slots);
     }
 
     /// Stops following slots, and fails the copy requests that include one of them.
-    pub fn unfollow(&mut self, slots: &[SlotId]) {
+    pub(crate) fn unfollow(&mut self, slots: &[SlotId]) {
         for slot in slots {
             self.ledger.routes.set(*slot, None);
             self.next.slots.set(*slot, false);
@@ -258,12 +258,15 @@ impl<T> Machine<T> {
     }
 
     /// Returns the slots of the next pass.
-    pub const fn requested(&self) -> &Slots {
+    pub(super) const fn requested(&self) -> &Slots {
         &self.next.slots
     }
 
     /// Groups the followed ones of these slots by their target.
-    pub fn by_target(&self, slots: impl Iterator<Item = SlotId>) -> BTreeMap<usize, Vec<SlotId>> {
+    pub(crate) fn by_target(
+        &self,
+        slots: impl Iterator<Item = SlotId>,
+    ) -> BTreeMap<usize, Vec<SlotId>> {
         let mut by_target: BTreeMap<usize, Vec<SlotId>> = BTreeMap::new();
         for slot in slots {
             if let Some(target) = self.ledger.routes.get(slot) {
@@ -293,7 +296,7 @@ impl<T> Machine<T> {
 }
 
 /// Slots whose clients wait for a completion; `None` outside a completion.
-pub type Held<'a> = Option<&'a Slots>;
+pub(crate) type Held<'a> = Option<&'a Slots>;
 
 #[cfg(test)]
 mod tests;

@@ -17,14 +17,14 @@ const SAMPLE: &str = "500";
 
 /// A snapshot that is being received.
 #[derive(Debug)]
-pub struct Loading {
+pub(crate) struct Loading {
     snapshot: Snapshot,
     /// The number of keys at the server.
     keys: u64,
 }
 
 /// Completes when a batch has arrived; stays pending without a snapshot. Cancel-safe.
-pub async fn next_batch(loading: Option<&mut Loading>) {
+pub(crate) async fn next_batch(loading: Option<&mut Loading>) {
     match loading {
         Some(loading) => loading.snapshot.fill().await,
         None => std::future::pending().await,

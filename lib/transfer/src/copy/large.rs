@@ -129,7 +129,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub const fn new(target: &'a mut Target, db: u32, key: &'a [u8]) -> Self {
+    pub(super) const fn new(target: &'a mut Target, db: u32, key: &'a [u8]) -> Self {
         Self {
             target,
             db,
@@ -163,12 +163,12 @@ impl<'a> Writer<'a> {
         }
     }
 
-    pub fn push(&mut self, name: &[u8], args: &[impl AsRef<[u8]>]) {
+    pub(super) fn push(&mut self, name: &[u8], args: &[impl AsRef<[u8]>]) {
         self.target.push(self.db, &command(&[name, self.key], args));
     }
 
     /// Adds elements by as many commands as their number requires.
-    pub fn append(&mut self, name: &[u8], elements: &[&[u8]]) {
+    pub(super) fn append(&mut self, name: &[u8], elements: &[&[u8]]) {
         self.bytes += elements.iter().map(|it| it.len()).sum::<usize>();
         for chunk in elements.chunks(COMMAND_ELEMENTS) {
             self.push(name, chunk);
@@ -176,7 +176,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Adds the elements of a collection, given in the order in which a server returns them.
-    pub fn put(&mut self, kind: Kind, elements: &mut [&[u8]]) {
+    pub(super) fn put(&mut self, kind: Kind, elements: &mut [&[u8]]) {
         if kind == Kind::SortedSet {
             // `ZADD` takes the score first.
             elements.chunks_mut(2).for_each(<[_]>::reverse);
@@ -185,7 +185,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Ends the copies at the target, which cannot store the key.
-    pub fn refuse(&mut self, what: Unsupported) {
+    pub(super) fn refuse(&mut self, what: Unsupported) {
         self.target.refuse(self.db, self.key, what);
     }
 
@@ -214,7 +214,11 @@ impl<'a> Writer<'a> {
     }
 
     /// Sets the TTLs of fields from a reply to `HPTTL`.
-    pub fn expire_fields(&mut self, fields: &[impl AsRef<[u8]>], ttls: &Value) -> Option<()> {
+    pub(crate) fn expire_fields(
+        &mut self,
+        fields: &[impl AsRef<[u8]>],
+        ttls: &Value,
+    ) -> Option<()> {
         for (field, ttl) in fields.iter().map(AsRef::as_ref).zip(ttls.as_array()?) {
             if *ttl == GONE {
                 self.push(b"HDEL", &[field]);

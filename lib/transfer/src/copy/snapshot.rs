@@ -17,7 +17,7 @@ use crate::target::Target;
 
 impl Copy<'_> {
     /// Queues the keys of `slots` at the targets; `date` is that of the source.
-    pub fn batch(&mut self, batch: &Batch, slots: &Slots, date: u64) -> Copied {
+    pub(crate) fn batch(&mut self, batch: &Batch, slots: &Slots, date: u64) -> Copied {
         let mut copied = Copied::default();
         let mut plain: BTreeMap<(usize, u32), Vec<Argument<'_>>> = BTreeMap::new();
         let mut unread: BTreeMap<u32, Vec<Bytes>> = BTreeMap::new();

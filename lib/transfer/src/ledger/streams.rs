@@ -15,32 +15,32 @@ const DUMP_TYPES: [u8; 4] = [19, 21, 26, 27];
 
 /// The keys that may be streams, with their databases.
 #[derive(Debug, Default)]
-pub struct Streams(BTreeSet<(u32, Bytes)>);
+pub(crate) struct Streams(BTreeSet<(u32, Bytes)>);
 
 impl Streams {
     /// Records a stream.
-    pub fn note(&mut self, db: u32, key: &[u8]) {
+    pub(crate) fn note(&mut self, db: u32, key: &[u8]) {
         if self.0.len() < STREAMS_MAX {
             self.0.insert((db, Bytes::copy_from_slice(key)));
         }
     }
 
     /// Records a key if its dump is that of a stream.
-    pub fn note_dump(&mut self, db: u32, key: &[u8], dump: &[u8]) {
+    pub(crate) fn note_dump(&mut self, db: u32, key: &[u8], dump: &[u8]) {
         if dump.first().is_some_and(|it| DUMP_TYPES.contains(it)) {
             self.note(db, key);
         }
     }
 
     /// Records the key of a forwarded command if that is a delivery.
-    pub fn note_command<A: Args + ?Sized>(&mut self, db: u32, args: &A) {
+    pub(crate) fn note_command<A: Args + ?Sized>(&mut self, db: u32, args: &A) {
         if args.get(0).eq_ignore_ascii_case(b"XCLAIM") {
             self.note(db, args.get(1));
         }
     }
 
     /// Returns the streams of `slots`, by target and database.
-    pub fn of(&self, slots: &Slots, routes: &Routes) -> BTreeMap<(usize, u32), Vec<Bytes>> {
+    pub(crate) fn of(&self, slots: &Slots, routes: &Routes) -> BTreeMap<(usize, u32), Vec<Bytes>> {
         let mut found = BTreeMap::<_, Vec<_>>::new();
         for (db, key) in self.0.iter().filter(|(db, key)| slots.has_key(*db, key)) {
             if let Some(target) = routes.of(*db, key) {

@@ -31,7 +31,7 @@ pub(super) struct Confirmations<P> {
 }
 
 impl<P: Product> Confirmations<P> {
-    pub fn new(shared: Arc<Shared<P>>) -> Self {
+    pub(super) fn new(shared: Arc<Shared<P>>) -> Self {
         Self {
             shared,
             checked: Mutex::default(),
@@ -40,20 +40,20 @@ impl<P: Product> Confirmations<P> {
         }
     }
 
-    pub fn take_mark(&self, slot: SlotId) -> Option<Mark> {
+    pub(crate) fn take_mark(&self, slot: SlotId) -> Option<Mark> {
         lock(&self.marks).remove(&slot)
     }
 
     /// Waits until a copy is in the append-only file of a target that has one. A power cut right
     /// after the owner changes would otherwise lose all keys of the slot, not only the last writes.
-    pub async fn wait_for_disk(&self, target: &str, copied_at: Instant) {
+    pub(crate) async fn wait_for_disk(&self, target: &str, copied_at: Instant) {
         if self.shared.product.may_have_aof(target) {
             tokio::time::sleep(ON_DISK_AFTER.saturating_sub(copied_at.elapsed())).await;
         }
     }
 
     /// Waits, without a time limit, until the replicas of a target keep up well enough for a hold.
-    pub async fn wait_for_replicas(&self, target: &str) {
+    pub(crate) async fn wait_for_replicas(&self, target: &str) {
         let since = Instant::now();
         loop {
             let confirmed = self.confirmed.notified();

@@ -22,14 +22,14 @@ const ANSWER_MAX: Duration = Duration::from_millis(300);
 
 /// A handle of the task.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub(crate) struct Source {
     requests: mpsc::Sender<Request>,
     /// The error that ended the task.
     failure: Arc<Mutex<Option<Failure>>>,
 }
 
 /// The outstanding reply to a request.
-pub struct Reply {
+pub(crate) struct Reply {
     outcome: oneshot::Receiver<Result<(), Failure>>,
     failure: Arc<Mutex<Option<Failure>>>,
 }
@@ -82,12 +82,12 @@ impl Source {
     }
 
     /// Returns true if the task accepts requests.
-    pub fn is_running(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         !self.requests.is_closed()
     }
 
     /// Queues a request.
-    pub fn send(&self, request: impl FnOnce(Done) -> Request) -> Reply {
+    pub(super) fn send(&self, request: impl FnOnce(Done) -> Request) -> Reply {
         let (done, outcome) = oneshot::channel();
         // If the task has ended, the channel of the reply closes.
         let _sent = self.requests.try_send(request(done));
@@ -98,7 +98,7 @@ impl Source {
 
 impl Reply {
     /// Waits for the reply. Returns `None` if the task has ended without an error.
-    pub async fn receive(self) -> Option<Result<(), Failure>> {
+    pub(super) async fn receive(self) -> Option<Result<(), Failure>> {
         let outcome = self.outcome.await.ok();
         outcome.or_else(|| lock(&self.failure).clone().map(Err))
     }

@@ -39,13 +39,13 @@ struct Waiting {
 }
 
 impl<P: Product> Sweeps<P> {
-    pub fn new(shared: Arc<Shared<P>>) -> Self {
+    pub(super) fn new(shared: Arc<Shared<P>>) -> Self {
         let queues = Mutex::default();
         Self { shared, queues }
     }
 
     /// Adds a slot to the next scan of a server, and returns the number of its keys.
-    pub async fn add(
+    pub(super) async fn add(
         self: &Arc<Self>,
         slot: SlotId,
         server: &str,

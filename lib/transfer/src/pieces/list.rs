@@ -18,7 +18,7 @@ const TAIL: usize = 1;
 
 /// The part of a list that the target has.
 #[derive(Clone, Debug, Default)]
-pub struct Run {
+pub(crate) struct Run {
     copied: usize,
     missing: [usize; 2],
     /// Elements that only the target still has.
@@ -29,7 +29,7 @@ pub struct Run {
 
 /// What a read changes at the target, in this order.
 #[derive(Debug)]
-pub struct Extension<'a, T> {
+pub(crate) struct Extension<'a, T> {
     /// This many elements are removed at the head and at the tail; `None` for all.
     pub trim: Option<[usize; 2]>,
     /// These come before the first element.
@@ -40,7 +40,7 @@ pub struct Extension<'a, T> {
 
 impl Run {
     /// Whether the target has the whole list.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.missing == [0, 0]
     }
 
@@ -50,7 +50,7 @@ impl Run {
 
     /// Follows a command that has the list as argument `at`. `None` if it may change more than the
     /// ends.
-    pub fn follow<A: Args + ?Sized>(&mut self, args: &A, at: usize) -> Option<()> {
+    pub(crate) fn follow<A: Args + ?Sized>(&mut self, args: &A, at: usize) -> Option<()> {
         let number = |at| str::from_utf8(args.get(at)).ok()?.parse::<isize>().ok();
         let count = || match args.count() {
             2 => Some(1),
@@ -97,7 +97,7 @@ impl Run {
 
     /// The indexes to read next, for `count` more elements at each side. They shift until the
     /// server reads them, so the ranges are wider by twice as much as they shifted last time.
-    pub fn plan(&mut self, count: usize) -> [Range<usize>; 2] {
+    pub(crate) fn plan(&mut self, count: usize) -> [Range<usize>; 2] {
         /// One `LTRIM` of half the list must not make the next read as large.
         const MARGIN_MAX: usize = 10_000;
         let margin = (2 * std::mem::take(&mut self.moved) + 1).min(MARGIN_MAX);
@@ -111,7 +111,7 @@ impl Run {
     /// Takes the answer to a read: the length of the list, and for both ranges their first index
     /// and their elements. `None` if the length is not the one that follows from the replication
     /// stream.
-    pub fn extend<'a, T>(
+    pub(crate) fn extend<'a, T>(
         &mut self,
         len: usize,
         [(head_at, head), (tail_at, tail)]: [(usize, &'a [T]); 2],

@@ -9,14 +9,14 @@ use codis_core::command::Args;
 
 /// What the replication stream has shown of a collection since its first piece.
 #[derive(Clone, Debug, Default)]
-pub struct Elements {
+pub(crate) struct Elements {
     /// The target may have a score that it computed without the old one.
     has_wrong_scores: bool,
 }
 
 impl Elements {
     /// Whether a command can be forwarded. If not, the key must be read from the start.
-    pub fn follow<A: Args + ?Sized>(&mut self, args: &A) -> bool {
+    pub(crate) fn follow<A: Args + ?Sized>(&mut self, args: &A) -> bool {
         let word = |at| args.get(at).to_ascii_uppercase();
         match &word(0)[..] {
             b"HSET" | b"HMSET" | b"HSETNX" | b"HINCRBY" | b"HDEL" | b"HGETDEL" => true,

@@ -17,7 +17,7 @@ use super::{Followed, PIECE_BYTES};
 use crate::features::Features;
 use crate::read::command;
 use page::{Id, Page};
-pub use page::{Query, groups};
+pub(crate) use page::{Query, groups};
 
 /// Entries of a piece, and how many more for those that clients have added since the last one.
 const ENTRIES_MAX: usize = 500;
@@ -27,7 +27,7 @@ const PLACEHOLDER: &[&[u8]] = &[b"", b""];
 
 /// The part of a stream that the target has.
 #[derive(Clone, Debug, Default)]
-pub struct Cursor {
+pub(crate) struct Cursor {
     /// The groups; `None` before the first piece.
     groups: Option<Vec<Bytes>>,
     /// The target has the entries from `first` up to `next`.
@@ -40,7 +40,7 @@ pub struct Cursor {
 
 /// The result of adding a piece.
 #[derive(Debug)]
-pub struct Extended {
+pub(crate) struct Extended {
     /// The length of its fields and values.
     pub bytes: usize,
     /// The next piece; `None` if the target has the whole stream.
@@ -49,7 +49,7 @@ pub struct Extended {
 
 impl Cursor {
     /// Follows a command. `None` if the stream must be read from the start.
-    pub fn follow<A: Args + ?Sized>(&mut self, args: &A) -> Option<Followed> {
+    pub(crate) fn follow<A: Args + ?Sized>(&mut self, args: &A) -> Option<Followed> {
         let word = |at| args.get(at).to_ascii_uppercase();
         let followed = match (&word(0)[..], &word(1)[..]) {
             (b"XADD", _) => {
@@ -71,7 +71,7 @@ impl Cursor {
 
     /// Returns the commands that add a piece at the target. `None` if the stream must be read from
     /// the start.
-    pub fn extend(
+    pub(crate) fn extend(
         &mut self,
         key: &[u8],
         (query, values): (&Query, &[Value]),
@@ -103,7 +103,7 @@ impl Cursor {
     }
 
     /// The next piece.
-    pub fn plan(&mut self, count: usize, with_consumers: bool) -> Query {
+    pub(crate) fn plan(&mut self, count: usize, with_consumers: bool) -> Query {
         Query {
             from: self.next,
             count: count + (2 * std::mem::take(&mut self.added)).min(ADDED_MAX),
@@ -115,7 +115,7 @@ impl Cursor {
 
 /// Queues the commands that build a stream from the answer to [`Query::whole`], and returns the
 /// length of its entries. Returns `None` if the stream has state that only a dump carries.
-pub fn put_whole(
+pub(crate) fn put_whole(
     key: &[u8],
     (query, values): (&Query, &[Value]),
     target: Features,

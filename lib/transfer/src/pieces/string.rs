@@ -15,13 +15,13 @@ const FIELD_BYTES: u64 = 9;
 
 /// The part of a string that the target has.
 #[derive(Clone, Debug, Default)]
-pub struct Prefix {
+pub(crate) struct Prefix {
     len: u64,
 }
 
 impl Prefix {
     /// Follows a command. `None` if it may replace the string.
-    pub fn follow<A: Args + ?Sized>(&mut self, args: &A) -> Option<Followed> {
+    pub(crate) fn follow<A: Args + ?Sized>(&mut self, args: &A) -> Option<Followed> {
         let first: u64 = match args.get(0).to_ascii_uppercase().as_slice() {
             b"APPEND" => return Some(Followed::Noted),
             b"SETRANGE" => number(args.get(2))?,
@@ -57,12 +57,12 @@ impl Prefix {
     }
 
     /// The bytes to read next. They overlap the prefix, which may lose a field meanwhile.
-    pub const fn plan(&self) -> Range<u64> {
+    pub(crate) const fn plan(&self) -> Range<u64> {
         self.len.saturating_sub(FIELD_BYTES)..self.len + PIECE_BYTES as u64
     }
 
     /// The target has got `len` bytes of a range. Returns whether it has the whole string.
-    pub const fn extend(&mut self, range: &Range<u64>, len: usize) -> bool {
+    pub(crate) const fn extend(&mut self, range: &Range<u64>, len: usize) -> bool {
         if range.start > self.len {
             return false;
         }

@@ -38,7 +38,7 @@ impl Watcher {
 ///
 /// # Errors
 /// As [`watchers`].
-pub async fn sentinels(addr: &str, login: &Login) -> Result<Vec<String>, Error> {
+pub(crate) async fn sentinels(addr: &str, login: &Login) -> Result<Vec<String>, Error> {
     let found = watchers(addr, login).await?;
     Ok(found.into_iter().map(|it| it.description).collect())
 }

@@ -23,7 +23,7 @@ const TABLE_BYTES: u64 = 32;
 ///
 /// # Errors
 /// A server cannot be reached, or the source refuses `SCAN`.
-pub async fn needed_memory(
+pub(crate) async fn needed_memory(
     source: (&str, &Login),
     target: (&str, &Login),
     slots: &Slots,

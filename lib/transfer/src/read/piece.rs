@@ -13,7 +13,7 @@ const PAGE: &[u8] = b"200";
 
 /// A key that is read in pieces.
 #[derive(Clone, Debug)]
-pub struct Large {
+pub(crate) struct Large {
     /// The database.
     pub db: u32,
     /// The key.
@@ -22,7 +22,7 @@ pub struct Large {
 
 /// Collections whose elements have names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Fields with values.
     Hash,
     /// Fields with values, at a server where each field may have a TTL, which `HSCAN` does not
@@ -36,7 +36,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kind with this name in answers to `TYPE`.
-    pub fn named(name: &str, features: Features) -> Option<Self> {
+    pub(crate) fn named(name: &str, features: Features) -> Option<Self> {
         match name {
             "hash" if features.has_field_ttls => Some(Self::ExpiringHash),
             "hash" => Some(Self::Hash),
@@ -55,7 +55,7 @@ impl Kind {
     }
 
     /// The command that adds elements. `HSET` takes only one field before Redis 4.
-    pub const fn put(self) -> &'static [u8] {
+    pub(crate) const fn put(self) -> &'static [u8] {
         match self {
             Self::Hash | Self::ExpiringHash => b"HMSET",
             Self::Set => b"SADD",
@@ -66,7 +66,7 @@ impl Kind {
 
 /// A piece of a large key.
 #[derive(Clone, Debug)]
-pub enum Piece {
+pub(crate) enum Piece {
     /// The page of a collection at this cursor.
     Page(Kind, String),
     /// The TTLs of the fields in a page of a hash.
@@ -86,7 +86,7 @@ pub enum Piece {
 
 impl Piece {
     /// Returns the commands that read it.
-    pub fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
+    pub(crate) fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
         match self {
             Self::Page(kind, cursor) => {
                 push(&[

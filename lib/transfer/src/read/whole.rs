@@ -13,7 +13,7 @@ use crate::pieces::stream::Query;
 
 /// What must be known of a key to read all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outline {
+pub(crate) enum Outline {
     /// The type has not been read.
     Unknown,
     /// A string.
@@ -30,7 +30,7 @@ pub enum Outline {
 
 impl Outline {
     /// Queues the commands that read the key: `TYPE`, those for the value, and `PTTL`.
-    pub fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
+    pub(crate) fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
         push(&[b"TYPE", key]);
         match self {
             Self::Unknown => {}
@@ -53,7 +53,7 @@ impl Outline {
     }
 
     /// Returns the number of these commands.
-    pub fn replies(&self) -> usize {
+    pub(crate) fn replies(&self) -> usize {
         let mut replies = 0;
         self.commands(b"", &mut |_| replies += 1);
         replies
@@ -61,7 +61,7 @@ impl Outline {
 
     /// Returns the outline that an answer shows, or `None` for a type that no commands rebuild.
     /// `values` are the replies between those to `TYPE` and `PTTL`.
-    pub fn current(&self, kind: &str, values: &[Value], source: Features) -> Option<Self> {
+    pub(crate) fn current(&self, kind: &str, values: &[Value], source: Features) -> Option<Self> {
         Some(match (kind, self) {
             ("string", _) => Self::String,
             ("list", _) => Self::List,

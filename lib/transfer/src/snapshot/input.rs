@@ -9,7 +9,7 @@ use super::lzf;
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The error of data that is no RDB file, or a newer one.
-pub fn invalid(what: impl Into<String>) -> io::Error {
+pub(crate) fn invalid(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
@@ -23,7 +23,7 @@ enum Prefix {
 
 /// Reads an RDB file. No length in the file allocates memory before its bytes have arrived.
 #[derive(Debug)]
-pub struct Input<R> {
+pub(crate) struct Input<R> {
     reader: R,
     buffer: Vec<u8>,
     unread: Range<usize>,
@@ -35,7 +35,7 @@ pub struct Input<R> {
 
 impl<R: Read> Input<R> {
     /// Reads from the current position.
-    pub fn new(reader: R) -> Self {
+    pub(super) fn new(reader: R) -> Self {
         Self {
             reader,
             buffer: vec![0; BUFFER_BYTES],
@@ -46,7 +46,7 @@ impl<R: Read> Input<R> {
     }
 
     /// The bytes that `read` consumes; `None` if they are more than `max`.
-    pub fn record(
+    pub(super) fn record(
         &mut self,
         max: usize,
         read: impl FnOnce(&mut Self) -> io::Result<()>,
@@ -93,7 +93,7 @@ impl<R: Read> Input<R> {
 
     /// The next bytes.
     #[inline]
-    pub fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+    pub(super) fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let (mut bytes, place) = ([0; N], self.take(N)?);
         bytes.copy_from_slice(&self.buffer[place]);
         Ok(bytes)
@@ -101,7 +101,7 @@ impl<R: Read> Input<R> {
 
     /// The next byte.
     #[inline]
-    pub fn byte(&mut self) -> io::Result<u8> {
+    pub(crate) fn byte(&mut self) -> io::Result<u8> {
         self.array().map(|[byte]| byte)
     }
 
@@ -121,7 +121,7 @@ impl<R: Read> Input<R> {
     }
 
     /// A length, or another number in the encoding of lengths.
-    pub fn number(&mut self) -> io::Result<u64> {
+    pub(super) fn number(&mut self) -> io::Result<u64> {
         match self.prefix()? {
             Prefix::Length(number) => Ok(number),
             Prefix::Integer(_) | Prefix::Compressed => {
@@ -132,14 +132,14 @@ impl<R: Read> Input<R> {
 
     /// The next string, as a client would read it.
     #[inline]
-    pub fn string(&mut self) -> io::Result<&[u8]> {
+    pub(super) fn string(&mut self) -> io::Result<&[u8]> {
         let string = self.string_up_to(usize::MAX)?;
         string.ok_or_else(|| invalid("a string is too long"))
     }
 
     /// Like [`Self::string`], but skips a string that is longer than `max`.
     #[inline]
-    pub fn string_up_to(&mut self, max: usize) -> io::Result<Option<&[u8]>> {
+    pub(crate) fn string_up_to(&mut self, max: usize) -> io::Result<Option<&[u8]>> {
         match self.prefix()? {
             Prefix::Length(len) if len > max as u64 => self.skip(len).map(|()| None),
             Prefix::Length(len) => {
@@ -174,7 +174,7 @@ impl<R: Read> Input<R> {
     }
 
     /// Skips bytes.
-    pub fn skip(&mut self, mut len: u64) -> io::Result<()> {
+    pub(super) fn skip(&mut self, mut len: u64) -> io::Result<()> {
         while len > 0 {
             let part = len.min(self.unread.len().max(1) as u64);
             self.take(part as usize)?;
@@ -184,7 +184,7 @@ impl<R: Read> Input<R> {
     }
 
     /// Skips a string.
-    pub fn skip_string(&mut self) -> io::Result<()> {
+    pub(crate) fn skip_string(&mut self) -> io::Result<()> {
         let len = match self.prefix()? {
             Prefix::Length(len) => len,
             Prefix::Integer(len) => len as u64,

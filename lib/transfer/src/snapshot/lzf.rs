@@ -4,7 +4,7 @@
 //! that a snapshot takes to decode.
 
 /// Appends the `len` bytes that `input` stands for; `None` if it is damaged.
-pub fn decompress(mut input: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()> {
+pub(crate) fn decompress(mut input: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()> {
     let start = out.len();
     while let Some(&control) = input.split_off_first() {
         let (run, low) = (usize::from(control >> 5), usize::from(control & 0x1f));

@@ -38,7 +38,7 @@ const END: u8 = 255;
 /// Keys with their values, in one buffer. The words of a value are encoded as bulk strings, so that
 /// a command takes all of them in one copy.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// The keys.
     pub records: Vec<Record>,
     /// The number of keys in the file up to here, of all slots.
@@ -53,7 +53,7 @@ pub struct Batch {
 
 /// A key in a batch.
 #[derive(Clone, Debug)]
-pub struct Record {
+pub(crate) struct Record {
     /// Its database.
     pub db: u32,
     /// Its slot.
@@ -71,7 +71,7 @@ pub struct Record {
 
 /// The form of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub(crate) enum Form {
     /// One word for `SET`.
     String,
     /// One word for `RESTORE`.
@@ -91,12 +91,12 @@ pub enum Form {
 
 impl Batch {
     /// The key of a record.
-    pub fn key(&self, record: &Record) -> &[u8] {
+    pub(crate) fn key(&self, record: &Record) -> &[u8] {
         &self.bytes[record.key.clone()]
     }
 
     /// The value of a record.
-    pub fn value(&self, record: &Record) -> Argument<'_> {
+    pub(crate) fn value(&self, record: &Record) -> Argument<'_> {
         Argument::Encoded {
             words: record.words,
             bytes: &self.bytes[record.value.clone()],
@@ -126,7 +126,7 @@ impl Batch {
 
 /// Decodes the keys of some slots.
 #[derive(Debug)]
-pub struct Decoder<R> {
+pub(crate) struct Decoder<R> {
     input: Input<R>,
     slots: Slots,
     dialect: Dialect,
@@ -145,7 +145,7 @@ pub struct Decoder<R> {
 
 impl<R: Read> Decoder<R> {
     /// Reads the header.
-    pub fn new(reader: R, slots: Slots) -> io::Result<Self> {
+    pub(crate) fn new(reader: R, slots: Slots) -> io::Result<Self> {
         let mut input = Input::new(reader);
         let header = input.array::<9>()?;
         let header = String::from_utf8_lossy(&header);
@@ -172,7 +172,7 @@ impl<R: Read> Decoder<R> {
     ///
     /// # Errors
     /// The file is cut short or damaged, or has an unknown type. The batches before are valid.
-    pub fn batch(&mut self) -> io::Result<Batch> {
+    pub(crate) fn batch(&mut self) -> io::Result<Batch> {
         let mut batch = Batch {
             records: Vec::with_capacity(BATCH_WORDS / 2),
             // The last word may end beyond the limit.

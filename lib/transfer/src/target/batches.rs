@@ -20,7 +20,7 @@ const TRANSACTION_BYTES: RangeInclusive<usize> = 16 * 1024..=1024 * 1024;
 
 /// The transactions in flight at a target.
 #[derive(Debug, Default)]
-pub struct Transactions {
+pub(crate) struct Transactions {
     syncs: bool,
     /// A restart of the server would load the transactions of its append-only file.
     are_loaded: bool,
@@ -35,7 +35,7 @@ pub struct Transactions {
 impl Transactions {
     /// Assumes that a server with an append-only file syncs each write, as a master does by
     /// default. The user of an import may not read that setting.
-    pub async fn new(link: &mut Link, login: &Login, info: &str) -> Result<Self, Error> {
+    pub(super) async fn new(link: &mut Link, login: &Login, info: &str) -> Result<Self, Error> {
         let syncs = field(info, "aof_enabled") == Some("1");
         Ok(Self {
             syncs,
@@ -64,7 +64,7 @@ impl Transactions {
     }
 
     /// Reads and drops replies. An error reply is an error, also within a transaction.
-    pub async fn expect(&mut self, link: &mut Link, replies: usize) -> Result<(), Error> {
+    pub(super) async fn expect(&mut self, link: &mut Link, replies: usize) -> Result<(), Error> {
         let goal = self.answered + replies;
         while let Some(end) = self.ends.pop_front_if(|end| *end < goal) {
             link.expect(end - self.answered).await?;
@@ -93,7 +93,7 @@ async fn default_user_writes(link: &mut Link) -> Result<bool, Error> {
 impl Target {
     /// Sends what is queued, unless the server has yet to answer earlier commands. Returns true if
     /// commands still wait for that.
-    pub async fn send_if_idle(&mut self) -> bool {
+    pub(crate) async fn send_if_idle(&mut self) -> bool {
         let collects = self.transactions.syncs;
         while collects && self.sent > 0 && self.failure.is_none() && self.link.has_reply() {
             self.expect(1).await;

@@ -34,7 +34,7 @@ const SET_AGE: &[u8] = b"local key = KEYS[1] \
 
 /// What the commands of a transaction do to their key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Write {
+pub(crate) enum Write {
     /// They delete it, and may create it again.
     Replace,
     /// They build on the previous transaction of a key that is copied in pieces.
@@ -45,7 +45,7 @@ pub enum Write {
 
 /// The transactions in flight at a target that evicts keys.
 #[derive(Debug, Default)]
-pub struct Guards {
+pub(crate) struct Guards {
     in_flight: VecDeque<(Key, Write)>,
     /// The keys in pieces that their last transaction has left empty.
     empty: HashSet<Key>,
@@ -65,7 +65,7 @@ pub struct Guards {
 }
 
 impl Guards {
-    pub fn new(has_scripts: bool) -> Self {
+    pub(super) fn new(has_scripts: bool) -> Self {
         Self {
             has_scripts,
             ..Self::default()
@@ -73,7 +73,7 @@ impl Guards {
     }
 
     /// Records the keys of a command, behind which `awaited` replies are outstanding in all.
-    pub fn note_command(&mut self, db: u32, command: &[u8], awaited: usize) {
+    pub(crate) fn note_command(&mut self, db: u32, command: &[u8], awaited: usize) {
         let mut scanner = RequestScanner::new(limits());
         if self.is_in_transaction || scanner.scan(command).is_err() {
             return;
@@ -149,12 +149,12 @@ impl Guards {
 
 impl Target {
     /// Returns true if the server may evict copies.
-    pub const fn is_cache(&self) -> bool {
+    pub(crate) const fn is_cache(&self) -> bool {
         self.guards.is_some()
     }
 
     /// Runs `queue`, which queues commands for one key. At a cache they form a transaction.
-    pub fn guarded<T>(
+    pub(crate) fn guarded<T>(
         &mut self,
         (db, key): (u32, &[u8]),
         write: Write,
@@ -178,7 +178,7 @@ impl Target {
     }
 
     /// Marks copies as just used. Returns those that the server has evicted.
-    pub async fn touch(&mut self, db: u32, mut keys: Vec<Bytes>) -> Vec<Bytes> {
+    pub(crate) async fn touch(&mut self, db: u32, mut keys: Vec<Bytes>) -> Vec<Bytes> {
         if keys.is_empty() || !self.enter(db).await {
             return Vec::new();
         }
@@ -190,13 +190,13 @@ impl Target {
     }
 
     /// Takes the keys that must be read again.
-    pub fn take_fragments(&mut self) -> Vec<(Key, Write)> {
+    pub(crate) fn take_fragments(&mut self) -> Vec<(Key, Write)> {
         let guards = self.guards.as_mut();
         guards.map_or_else(Vec::new, |it| std::mem::take(&mut it.fragments))
     }
 
     /// Gives a key that commands have just built its age, in the same transaction.
-    pub fn set_age(&mut self, db: u32, key: &[u8], (measure, value): Age) {
+    pub(crate) fn set_age(&mut self, db: u32, key: &[u8], (measure, value): Age) {
         if self.guards.as_ref().is_some_and(|it| it.has_scripts) && self.features.has_redis_6_2() {
             self.push(
                 db,

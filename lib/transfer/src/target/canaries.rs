@@ -22,7 +22,7 @@ const PREFIX: &str = "codis:tmp:copy:";
 
 /// The databases that were written at a target.
 #[derive(Debug)]
-pub struct Canaries {
+pub(crate) struct Canaries {
     /// The slots that may have a canary. `None` for a target that serves its slots, and gets none.
     homes: Option<Slots>,
     by_database: BTreeMap<u32, Canary>,
@@ -48,7 +48,7 @@ struct Counts {
 
 impl Canaries {
     /// Starts to watch a server.
-    pub async fn new(link: &mut Link) -> Result<Self, Error> {
+    pub(super) async fn new(link: &mut Link) -> Result<Self, Error> {
         Ok(Self {
             homes: None,
             by_database: BTreeMap::new(),
@@ -58,7 +58,7 @@ impl Canaries {
     }
 
     /// Records a write to a database. Returns the canary that must be written before it, if any.
-    pub fn before_write(&mut self, db: u32) -> Option<String> {
+    pub(crate) fn before_write(&mut self, db: u32) -> Option<String> {
         if self.by_database.contains_key(&db) {
             return None;
         }
@@ -89,18 +89,18 @@ impl Counts {
 
 impl Target {
     /// Returns the databases that were written.
-    pub fn written(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn written(&self) -> impl Iterator<Item = u32> {
         self.canaries.by_database.keys().copied()
     }
 
     /// Takes the written databases that may have been flushed.
-    pub fn take_flushed(&mut self) -> BTreeSet<u32> {
+    pub(crate) fn take_flushed(&mut self) -> BTreeSet<u32> {
         std::mem::take(&mut self.canaries.flushed)
     }
 
     /// Returns the wanted keys of a database, or `None` if it has more than `max` keys. A target
     /// that has failed, or was never written there, has none.
-    pub async fn list(
+    pub(crate) async fn list(
         &mut self,
         db: u32,
         max: usize,
@@ -121,7 +121,7 @@ impl Target {
     }
 
     /// Moves the canaries into the `followed` slots that are not `leaving`.
-    pub async fn place_canaries(&mut self, followed: Slots, leaving: Option<&Slots>) {
+    pub(crate) async fn place_canaries(&mut self, followed: Slots, leaving: Option<&Slots>) {
         let mut homes = followed.clone();
         for slot in leaving.into_iter().flat_map(Slots::iter) {
             homes.set(slot, false);

@@ -15,7 +15,7 @@ impl Target {
     ///
     /// # Errors
     /// The server refuses a library, or the connection fails, which ends its copies.
-    pub async fn copy_libraries(
+    pub(crate) async fn copy_libraries(
         &mut self,
         wanted: &[Library],
         is_unused: bool,
@@ -39,7 +39,7 @@ impl Target {
     ///
     /// # Errors
     /// The connection fails. A server may forbid the channel.
-    pub async fn announce(&mut self, slots: &[SlotId]) -> Result<(), Failure> {
+    pub(crate) async fn announce(&mut self, slots: &[SlotId]) -> Result<(), Failure> {
         if let Err(error) = markers::publish(&mut self.link, "gained", slots).await {
             self.note(Err(error));
         }

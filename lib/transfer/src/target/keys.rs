@@ -25,7 +25,7 @@ const EXPIRING_MS: u64 = 1000;
 
 /// The staged keys at one target.
 #[derive(Debug)]
-pub struct Staging {
+pub(crate) struct Staging {
     shared: Arc<Replacement>,
     /// The keys whose temporary names have received their TTL.
     open: BTreeSet<Key>,
@@ -35,7 +35,7 @@ pub struct Staging {
 
 impl Target {
     /// Replaces each key in one step from now on.
-    pub fn stage(&mut self, shared: Arc<Replacement>) {
+    pub(crate) fn stage(&mut self, shared: Arc<Replacement>) {
         self.staging = Some(Staging {
             shared,
             open: BTreeSet::new(),
@@ -44,17 +44,17 @@ impl Target {
     }
 
     /// Returns the replacement that applies here.
-    pub fn replacement(&self) -> Option<&Replacement> {
+    pub(crate) fn replacement(&self) -> Option<&Replacement> {
         self.staging.as_ref().map(|it| &*it.shared)
     }
 
     /// Returns true if no existing key may be overwritten.
-    pub fn keeps_existing(&self) -> bool {
+    pub(crate) fn keeps_existing(&self) -> bool {
         self.replacement().is_some_and(|it| it.keeps_existing)
     }
 
     /// Queues a string.
-    pub fn set(&mut self, db: u32, key: &[u8], value: Argument<'_>, ttl_ms: Option<u64>) {
+    pub(crate) fn set(&mut self, db: u32, key: &[u8], value: Argument<'_>, ttl_ms: Option<u64>) {
         let ttl = ttl_ms.map(|it| it.to_string());
         let mut command = vec![Word(b"SET"), Word(key), value];
         command.extend(ttl.iter().flat_map(|it| [Word(b"PX"), Word(it.as_bytes())]));
@@ -63,7 +63,7 @@ impl Target {
     }
 
     /// Queues a dump.
-    pub fn restore(
+    pub(crate) fn restore(
         &mut self,
         db: u32,
         key: &[u8],
@@ -85,13 +85,13 @@ impl Target {
     }
 
     /// Returns the name under which the pieces of a key are written.
-    pub fn name_for_pieces<'a>(&self, key: &'a [u8]) -> Cow<'a, [u8]> {
+    pub(crate) fn name_for_pieces<'a>(&self, key: &'a [u8]) -> Cow<'a, [u8]> {
         self.replacement()
             .map_or(key.into(), |it| it.name_of(key).into())
     }
 
     /// Prepares the first piece of a key.
-    pub fn begin_pieces(&mut self, db: u32, key: &[u8]) {
+    pub(crate) fn begin_pieces(&mut self, db: u32, key: &[u8]) {
         let name = self.name_for_pieces(key);
         if let Some(staging) = &mut self.staging {
             staging.open.remove(&(db, key.into()));
@@ -109,7 +109,7 @@ impl Target {
     }
 
     /// Records that a piece has created the key.
-    pub fn note_piece(&mut self, db: u32, key: &[u8]) {
+    pub(crate) fn note_piece(&mut self, db: u32, key: &[u8]) {
         let name = self.name_for_pieces(key);
         if self
             .staging
@@ -121,7 +121,7 @@ impl Target {
     }
 
     /// Completes a key after its last piece.
-    pub fn end_pieces(&mut self, db: u32, key: &[u8], ttl_ms: Option<u64>) {
+    pub(crate) fn end_pieces(&mut self, db: u32, key: &[u8], ttl_ms: Option<u64>) {
         self.note_piece(db, key);
         if let Some(staging) = &mut self.staging {
             staging.finished.push((db, key.to_vec(), ttl_ms));

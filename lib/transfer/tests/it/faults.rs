@@ -15,11 +15,11 @@ use crate::follow::{Running, compare};
 /// How long a copy of a small server may take.
 const COPIED_MAX: Duration = Duration::from_secs(30);
 
-pub async fn start(source: &Server) -> Running {
+pub(crate) async fn start(source: &Server) -> Running {
     Running::start(source, None, &Names::new("test", "1")).await
 }
 
-pub fn all() -> Vec<SlotId> {
+pub(crate) fn all() -> Vec<SlotId> {
     SlotId::all().collect()
 }
 
@@ -243,7 +243,7 @@ async fn the_result_of_a_sort_is_copied_and_not_recomputed() {
 }
 
 /// How often a server has executed a command.
-pub fn calls(server: &Server, command: &str) -> u32 {
+pub(crate) fn calls(server: &Server, command: &str) -> u32 {
     let stats = server.run(&["INFO", "commandstats"]).text();
     let calls = stats.split(&format!("cmdstat_{command}:calls=")).nth(1);
     let calls = calls.and_then(|calls| calls.split(',').next());

@@ -17,17 +17,17 @@ use crate::load::{self, Load};
 const ENDS: Duration = Duration::from_millis(3200);
 
 /// A copier that runs.
-pub struct Running {
+pub(crate) struct Running {
     pub requests: mpsc::Sender<Request>,
     pub progress: Arc<Progress>,
 }
 
 impl Running {
-    pub async fn start(source: &Server, replica: Option<&Server>, names: &Names) -> Self {
+    pub(crate) async fn start(source: &Server, replica: Option<&Server>, names: &Names) -> Self {
         Self::paced(source, replica, names, Pace::new(Limits::default)).await
     }
 
-    pub async fn paced(
+    pub(crate) async fn paced(
         source: &Server,
         replica: Option<&Server>,
         names: &Names,
@@ -36,7 +36,7 @@ impl Running {
         Self::prepared(source, replica, (names, pace), |_| ()).await
     }
 
-    pub async fn prepared(
+    pub(crate) async fn prepared(
         source: &Server,
         replica: Option<&Server>,
         (names, pace): (&Names, Pace),
@@ -62,14 +62,14 @@ impl Running {
     }
 
     /// Sends a request, and returns whether it succeeds.
-    pub async fn ask(&self, request: impl FnOnce(codis_transfer::Done) -> Request) -> bool {
+    pub(crate) async fn ask(&self, request: impl FnOnce(codis_transfer::Done) -> Request) -> bool {
         let (done, answer) = oneshot::channel();
         // A request that is refused must not keep the channel of its answer open.
         drop(self.requests.send(request(done)).await);
         matches!(answer.await, Ok(Ok(())))
     }
 
-    pub async fn try_copy(&self, target: &Server, slots: Vec<SlotId>) -> bool {
+    pub(crate) async fn try_copy(&self, target: &Server, slots: Vec<SlotId>) -> bool {
         let target = target.addr();
         let request = |done| Request::Copy {
             slots,
@@ -80,15 +80,15 @@ impl Running {
         self.ask(request).await
     }
 
-    pub async fn copy(&self, target: &Server, slots: Vec<SlotId>) {
+    pub(crate) async fn copy(&self, target: &Server, slots: Vec<SlotId>) {
         assert!(self.try_copy(target, slots).await, "the copy fails");
     }
 
-    pub async fn try_complete(&self, slots: Vec<SlotId>) -> bool {
+    pub(crate) async fn try_complete(&self, slots: Vec<SlotId>) -> bool {
         self.ask(|done| Request::Complete { slots, done }).await
     }
 
-    pub async fn complete(&self, slots: Vec<SlotId>) {
+    pub(crate) async fn complete(&self, slots: Vec<SlotId>) {
         assert!(self.try_complete(slots).await, "the copy stays incomplete");
     }
 }
@@ -108,7 +108,7 @@ fn digest(server: &Server) -> String {
 }
 
 /// Lists keys that differ. A key may expire at the target a moment later than at the source.
-pub async fn compare(source: &Server, target: &Server) {
+pub(crate) async fn compare(source: &Server, target: &Server) {
     for _ in 0..10 {
         if digest(source) == digest(target) {
             return;
@@ -130,7 +130,7 @@ async fn follows(source: Server, replica: Option<Server>, target: Server) {
     follows_within(Limits::default(), &source, replica.as_ref(), &target).await;
 }
 
-pub async fn follows_within(
+pub(crate) async fn follows_within(
     limits: Limits,
     source: &Server,
     replica: Option<&Server>,
@@ -171,7 +171,7 @@ async fn a_replica_is_read_in_place_of_its_master() {
     follows(Server::start(&[]), Some(replica), Server::start(&[])).await;
 }
 
-pub fn of(program: PathBuf, args: &[&str]) -> Server {
+pub(crate) fn of(program: PathBuf, args: &[&str]) -> Server {
     let server = Server::start_program(&program, free_port(), args);
     wait_for("it answers", || server.run(&["PING"]).text() == "PONG");
     server

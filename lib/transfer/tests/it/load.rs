@@ -13,12 +13,12 @@ const MEMBERS: u64 = 20_000;
 const STILL: u64 = 20_000;
 const BATCH: u64 = 500;
 /// Keys of each type that the clients write.
-pub const KEYS: u64 = 60;
+pub(crate) const KEYS: u64 = 60;
 /// Between two batches of a client. Without it the clients take all processors from what is tested.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Writes keys of all types before the clients start.
-pub fn fill(server: &Server) {
+pub(crate) fn fill(server: &Server) {
     let mut client = server.client();
     let mut commands = Vec::new();
     for key in 0..STILL {
@@ -51,10 +51,10 @@ fn run(client: &mut Client, commands: &[String]) {
 }
 
 /// Clients that write until they are stopped.
-pub struct Load(Clients<u64>);
+pub(crate) struct Load(Clients<u64>);
 
 impl Load {
-    pub fn start(server: &Server, seed: u64, clients: u64) -> Self {
+    pub(crate) fn start(server: &Server, seed: u64, clients: u64) -> Self {
         let clients = (0..clients).map(|number| (server.client(), seed * 1000 + number));
         Self(Clients::start(clients, |(mut client, seed), control| {
             let (mut dice, mut written) = (SplitMix64::new(seed), 0);
@@ -73,7 +73,7 @@ impl Load {
     }
 
     /// Stops the clients, and returns the number of their commands.
-    pub fn stop(self) -> u64 {
+    pub(crate) fn stop(self) -> u64 {
         self.0.stop().iter().sum()
     }
 }

@@ -35,17 +35,17 @@ impl Records for NoReplicas {
     }
 }
 
-pub fn slot(tag: &str) -> SlotId {
+pub(crate) fn slot(tag: &str) -> SlotId {
     SlotId::of_key(tag.as_bytes())
 }
 
 /// Databases 1 and 2 are pinned to the slot of `{a}`, and database 3 to that of `{b}`.
-pub fn pins() -> Pins {
+pub(crate) fn pins() -> Pins {
     Pins::from_iter([(1, slot("a")), (2, slot("a")), (3, slot("b"))])
 }
 
 /// Starts the copier of a migration to a group with slots.
-pub async fn migrate(source: &Server) -> Running {
+pub(crate) async fn migrate(source: &Server) -> Running {
     migrate_to(source, true).await
 }
 
@@ -61,7 +61,7 @@ async fn migrate_to(source: &Server, target_serves_slots: bool) -> Running {
 }
 
 /// Runs commands that are separated by commas on one connection, and returns the last reply.
-pub fn run(server: &Server, commands: &str) -> String {
+pub(crate) fn run(server: &Server, commands: &str) -> String {
     let (mut client, mut last) = (server.client(), String::new());
     for command in commands.split(',') {
         let reply = client.run(&command.split(' ').collect::<Vec<_>>());
@@ -72,7 +72,7 @@ pub fn run(server: &Server, commands: &str) -> String {
 }
 
 /// Returns the names of the keys of a database, sorted.
-pub fn keys(server: &Server, db: u32) -> String {
+pub(crate) fn keys(server: &Server, db: u32) -> String {
     let keys = run(server, &format!("SELECT {db},KEYS *"));
     let mut keys: Vec<&str> = keys.split_whitespace().collect();
     keys.sort_unstable();

@@ -6,12 +6,12 @@ use codis_core::resp::Value;
 use sha2::{Digest, Sha256};
 
 /// Returns the run id of a port. It depends only on the address, so all proxies agree on it.
-pub fn run_id(addr: &Addr) -> String {
+pub(crate) fn run_id(addr: &Addr) -> String {
     hex::encode(&Sha256::digest(addr.to_string())[..20])
 }
 
 /// Returns an entry of `SENTINEL MASTERS`.
-pub fn master(name: &str, addr: &Addr, other_sentinels: usize) -> Value {
+pub(crate) fn master(name: &str, addr: &Addr, other_sentinels: usize) -> Value {
     let others = other_sentinels.to_string();
     let fields = [
         ("info-refresh", "0"),
@@ -28,7 +28,7 @@ pub fn master(name: &str, addr: &Addr, other_sentinels: usize) -> Value {
 }
 
 /// Returns an entry of `SENTINEL SENTINELS`.
-pub fn sentinel(addr: &Addr, is_down: bool) -> Value {
+pub(crate) fn sentinel(addr: &Addr, is_down: bool) -> Value {
     let flags = if is_down {
         "s_down,sentinel"
     } else {

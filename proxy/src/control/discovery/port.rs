@@ -58,7 +58,10 @@ struct Server {
 
 impl Port {
     /// Serves those of `listeners` that belong to the port, if there are any.
-    pub fn start(control: &Arc<Control>, listeners: &[Listener]) -> anyhow::Result<Option<Self>> {
+    pub(crate) fn start(
+        control: &Arc<Control>,
+        listeners: &[Listener],
+    ) -> anyhow::Result<Option<Self>> {
         let own = listeners
             .iter()
             .filter(|it| it.purpose == Purpose::Sentinel);
@@ -101,7 +104,7 @@ impl Port {
     }
 
     /// Closes the listening sockets. Connected clients are still served.
-    pub fn stop_accepting(&self) {
+    pub(crate) fn stop_accepting(&self) {
         self.is_accepting.send_replace(false);
     }
 }

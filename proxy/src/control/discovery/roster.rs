@@ -22,7 +22,7 @@ const TRANSPORTS: [Transport; 2] = [Transport::Plain, Transport::Tls];
 
 /// What one proxy knows about all proxies.
 #[derive(Debug, Default)]
-pub struct Roster {
+pub(crate) struct Roster {
     /// By their admin addresses.
     peers: BTreeMap<String, Peer>,
     choices: [Choice; 2],
@@ -53,7 +53,7 @@ struct Choice {
 
 /// What the port answers.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct View {
+pub(super) struct View {
     /// For each transport, the named proxies with the hashes of their addresses.
     named: [Vec<(Addr, u64)>; 2],
     /// The ports of the other proxies, and whether each is lost.
@@ -62,11 +62,11 @@ pub struct View {
 
 /// The hash of a client's IP address.
 #[derive(Clone, Copy, Debug)]
-pub struct ClientKey(u64);
+pub(super) struct ClientKey(u64);
 
 impl Roster {
     /// Replaces the admin addresses of the other proxies.
-    pub fn set_peers(&mut self, addrs: &BTreeSet<String>) {
+    pub(crate) fn set_peers(&mut self, addrs: &BTreeSet<String>) {
         self.peers.retain(|addr, _| addrs.contains(addr));
         for addr in addrs {
             self.peers.entry(addr.clone()).or_default();
@@ -74,7 +74,7 @@ impl Roster {
     }
 
     /// Records the answer of a peer; `None` if it is lost.
-    pub fn handle_answer(&mut self, now: Time, addr: &str, answer: Option<Announcement>) {
+    pub(crate) fn handle_answer(&mut self, now: Time, addr: &str, answer: Option<Announcement>) {
         let Some(peer) = self.peers.get_mut(addr) else {
             return;
         };
@@ -89,7 +89,7 @@ impl Roster {
 
     /// Returns the answers from now on, or `None` while the peers are still unknown. Must be called
     /// several times a second once the proxy is online: a gap counts as a stall.
-    pub fn view(&mut self, now: Time, own: &Announcement) -> Option<View> {
+    pub(crate) fn view(&mut self, now: Time, own: &Announcement) -> Option<View> {
         if self.viewed_at.is_none() && !self.knows_peers(now) {
             return None;
         }
@@ -159,22 +159,22 @@ impl Choice {
 impl View {
     /// Returns the proxy of a client. A change of the named proxies moves only the clients of those
     /// that it concerns.
-    pub fn master(&self, client: ClientKey, transport: Transport) -> Option<&Addr> {
+    pub(crate) fn master(&self, client: ClientKey, transport: Transport) -> Option<&Addr> {
         let named = self.named[transport as usize].iter();
         let best = named.max_by_key(|(_, proxy)| mix(client.0 ^ proxy));
         best.map(|(addr, _)| addr)
     }
 
-    pub fn named(&self, transport: Transport) -> impl Iterator<Item = &Addr> {
+    pub(crate) fn named(&self, transport: Transport) -> impl Iterator<Item = &Addr> {
         self.named[transport as usize].iter().map(|(addr, _)| addr)
     }
 
-    pub fn named_count(&self) -> usize {
+    pub(crate) fn named_count(&self) -> usize {
         self.named.iter().map(Vec::len).max().unwrap_or(0)
     }
 
     /// Iterates over the other Sentinel ports that accept `transport`, and whether each is down.
-    pub fn sentinels(&self, transport: Transport) -> impl Iterator<Item = (&Addr, bool)> {
+    pub(super) fn sentinels(&self, transport: Transport) -> impl Iterator<Item = (&Addr, bool)> {
         self.peers.iter().filter_map(move |(ports, is_lost)| {
             ports.data(transport)?;
             Some((ports.sentinel.as_ref()?, *is_lost))
@@ -183,7 +183,7 @@ impl View {
 }
 
 impl ClientKey {
-    pub fn of(ip: IpAddr) -> Self {
+    pub(super) fn of(ip: IpAddr) -> Self {
         Self(hash(&ip.to_canonical().to_string()))
     }
 }

@@ -58,15 +58,15 @@ impl Seats {
         state.recent = Some((recent + 1, Instant::now()));
     }
 
-    pub fn taken(&self) -> usize {
+    pub(crate) fn taken(&self) -> usize {
         self.state().taken
     }
 
-    pub fn refusals(&self) -> u64 {
+    pub(crate) fn refusals(&self) -> u64 {
         self.state().refused
     }
 
-    pub fn recent_refusals(&self) -> u64 {
+    pub(crate) fn recent_refusals(&self) -> u64 {
         let recent = self.state().recent;
         recent
             .filter(|it| it.1.elapsed() < RECENT_FOR)
@@ -88,7 +88,7 @@ impl State {
 
 impl Seat {
     /// Records that the client has sent something.
-    pub fn note_activity(&mut self, is_subscribed: bool) {
+    pub(crate) fn note_activity(&mut self, is_subscribed: bool) {
         let mut state = self.seats.state();
         state.idle.remove(&self.turn);
         if !is_subscribed {

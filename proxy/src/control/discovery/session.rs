@@ -32,7 +32,7 @@ const NO_SUCH_MASTER: &str = "ERR No such master with that name";
 
 /// What a session needs to answer.
 #[derive(Clone, Copy, Debug)]
-pub struct Context<'a> {
+pub(super) struct Context<'a> {
     pub settings: &'a ProxySentinel,
     /// The announced address of the port.
     pub own: &'a Addr,
@@ -43,7 +43,7 @@ pub struct Context<'a> {
 
 /// What the port does after a command, besides sending its replies.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(super) enum Effect {
     Close,
     /// Logs that the client has asked for this name.
     UnknownMaster(String),
@@ -51,7 +51,7 @@ pub enum Effect {
 }
 
 #[derive(Debug)]
-pub struct Session {
+pub(super) struct Session {
     pub key: ClientKey,
     pub transport: Transport,
     id: i64,
@@ -71,7 +71,12 @@ pub struct Session {
 type Refusal = String;
 
 impl Session {
-    pub fn new(id: i64, key: ClientKey, transport: Transport, settings: &ProxySentinel) -> Self {
+    pub(super) fn new(
+        id: i64,
+        key: ClientKey,
+        transport: Transport,
+        settings: &ProxySentinel,
+    ) -> Self {
         Self {
             key,
             transport,
@@ -87,21 +92,21 @@ impl Session {
         }
     }
 
-    pub const fn is_logged_in(&self) -> bool {
+    pub(crate) const fn is_logged_in(&self) -> bool {
         self.is_logged_in
     }
 
-    pub fn subscriptions(&self) -> usize {
+    pub(crate) fn subscriptions(&self) -> usize {
         self.topics.iter().map(BTreeSet::len).sum()
     }
 
     /// Returns the replies and events since the last call.
-    pub fn take_output(&mut self) -> Vec<u8> {
+    pub(crate) fn take_output(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.output)
     }
 
     /// Sends a subscriber the events of a failover, if it has another proxy now.
-    pub fn follow(&mut self, context: Context<'_>) {
+    pub(super) fn follow(&mut self, context: Context<'_>) {
         let new = context.master;
         let Some(old) = self.master.replace(new.clone()).filter(|old| old != new) else {
             return;
@@ -128,7 +133,7 @@ impl Session {
     }
 
     /// Answers a request.
-    pub fn handle(&mut self, context: Context<'_>, request: &[&[u8]]) -> Option<Effect> {
+    pub(crate) fn handle(&mut self, context: Context<'_>, request: &[&[u8]]) -> Option<Effect> {
         let (command, args) = request.split_first()?;
         match self.execute(context, &word(command), args) {
             Ok(Some(reply)) => self.send(&reply),
@@ -138,7 +143,7 @@ impl Session {
         self.effect.take()
     }
 
-    pub fn send(&mut self, value: &Value) {
+    pub(super) fn send(&mut self, value: &Value) {
         value.encode_as(self.protocol, &mut self.output);
     }
 

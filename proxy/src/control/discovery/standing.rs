@@ -8,15 +8,15 @@ use codis_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 /// How long a proxy must be ready before it gets clients back.
-pub const SETTLE: Duration = Duration::from_secs(10);
+pub(crate) const SETTLE: Duration = Duration::from_secs(10);
 /// After a stall this long, the other proxies have probably sent its clients away.
-pub const STALL: Duration = Duration::from_secs(2);
+pub(crate) const STALL: Duration = Duration::from_secs(2);
 /// A shorter lack of readiness changes nothing.
 const UNREADY_GRACE: Duration = Duration::from_millis(1500);
 
 /// The answer to `/proxy/announcement`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Announcement {
+pub(crate) struct Announcement {
     pub product: String,
     pub standing: Standing,
     #[serde(flatten)]
@@ -26,7 +26,7 @@ pub struct Announcement {
 /// Whether a proxy should get clients, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Standing {
+pub(crate) enum Standing {
     /// It is stopping, or its host is drained.
     Leaving,
     Unready,
@@ -36,7 +36,7 @@ pub enum Standing {
 }
 
 impl Standing {
-    pub const fn name(self) -> &'static str {
+    pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Leaving => "leaving",
             Self::Unready => "unready",
@@ -48,7 +48,7 @@ impl Standing {
 
 /// How a client connects. It reaches a sentinel and the master in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transport {
+pub(super) enum Transport {
     Plain,
     Tls,
 }
@@ -56,7 +56,7 @@ pub enum Transport {
 /// The addresses at which a proxy serves clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Ports {
+pub(crate) struct Ports {
     pub plain: Option<Addr>,
     pub tls: Option<Addr>,
     pub sentinel: Option<Addr>,
@@ -64,7 +64,7 @@ pub struct Ports {
 
 impl Ports {
     /// All ports are announced with the host that the proxy has published.
-    pub fn new(
+    pub(super) fn new(
         model: &model::Proxy,
         tls: Option<u16>,
         is_tls_only: bool,
@@ -87,7 +87,7 @@ impl Ports {
         }
     }
 
-    pub const fn data(&self, transport: Transport) -> Option<&Addr> {
+    pub(crate) const fn data(&self, transport: Transport) -> Option<&Addr> {
         match transport {
             Transport::Plain => self.plain.as_ref(),
             Transport::Tls => self.tls.as_ref(),
@@ -97,7 +97,7 @@ impl Ports {
 
 /// The state of a proxy at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Health {
+pub(crate) enum Health {
     Leaving,
     Unready,
     Ready,
@@ -105,7 +105,7 @@ pub enum Health {
 
 /// Derives the standing of a proxy from the history of its health.
 #[derive(Debug, Default)]
-pub struct Presence {
+pub(crate) struct Presence {
     /// `None` while it is unready or leaving.
     settles_at: Option<Time>,
     unready_since: Option<Time>,
@@ -114,7 +114,7 @@ pub struct Presence {
 
 impl Presence {
     /// Returns that of a proxy which has been ready for long.
-    pub fn settled() -> Self {
+    pub(crate) fn settled() -> Self {
         Self {
             settles_at: Some(Time::from_millis(0)),
             ..Self::default()
@@ -122,7 +122,7 @@ impl Presence {
     }
 
     /// Must be called several times a second: a gap counts as a stall.
-    pub fn observe(&mut self, now: Time, health: Health) -> Standing {
+    pub(crate) fn observe(&mut self, now: Time, health: Health) -> Standing {
         let before = self.observed_at.replace(now);
         if before.is_some_and(|at| now.since(at) >= STALL) {
             self.settles_at = None;

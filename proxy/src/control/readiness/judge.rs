@@ -25,7 +25,7 @@ pub(crate) const FULL: &str = "proxy-full";
 
 /// The requests that a balancer sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Traffic {
+pub(crate) enum Traffic {
     /// Reads and writes.
     All,
     /// Reads only.
@@ -34,7 +34,7 @@ pub enum Traffic {
 
 /// The state of a master according to the sentinels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum View {
+pub(crate) enum View {
     /// It last answered at this time.
     Up(Time),
     /// It is down, or is being replaced.
@@ -57,7 +57,7 @@ struct Failure {
 
 /// One reason why writes fail.
 #[derive(Debug)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// What is reported.
     pub problem: Problem,
     /// The kinds of traffic that should go to another proxy.
@@ -66,7 +66,7 @@ pub struct Finding {
 
 /// What a proxy has observed of its masters, leases and sentinels.
 #[derive(Debug, Default)]
-pub struct Judge {
+pub(crate) struct Judge {
     sentinels: usize,
     answers: BTreeMap<String, (Time, BTreeMap<u32, View>)>,
     failures: BTreeMap<u32, Failure>,
@@ -78,29 +78,29 @@ pub struct Judge {
 
 impl Judge {
     /// Starts over with this number of sentinels.
-    pub fn follow(&mut self, sentinels: usize) {
+    pub(crate) fn follow(&mut self, sentinels: usize) {
         self.sentinels = sentinels;
         self.answers.clear();
     }
 
     /// Returns true if the product has sentinels.
-    pub const fn has_sentinels(&self) -> bool {
+    pub(crate) const fn has_sentinels(&self) -> bool {
         self.sentinels > 0
     }
 
     /// Returns true while a decision depends on current answers of the sentinels.
-    pub fn needs_answers(&self) -> bool {
+    pub(crate) fn needs_answers(&self) -> bool {
         self.lacks_lease || !self.failures.is_empty()
     }
 
     /// Records what one sentinel reports about each group.
-    pub fn handle_answer(&mut self, now: Time, sentinel: &str, views: BTreeMap<u32, View>) {
+    pub(crate) fn handle_answer(&mut self, now: Time, sentinel: &str, views: BTreeMap<u32, View>) {
         self.answers.insert(sentinel.to_owned(), (now, views));
     }
 
     /// Returns the view of most sentinels that answer. `Down` needs answers from a majority: a
     /// minority may be cut off together with this proxy.
-    pub fn view(&self, now: Time, group: u32) -> Option<View> {
+    pub(crate) fn view(&self, now: Time, group: u32) -> Option<View> {
         let fresh = self.answers.values();
         let fresh = fresh.filter(|(at, _)| now.since(*at) <= ANSWER_AGE_MAX);
         let (mut ups, mut downs) = (Vec::new(), 0);
@@ -118,7 +118,7 @@ impl Judge {
     }
 
     /// Records a check of a master. `before` is [`Self::view`] at the start of the check.
-    pub fn handle_check(
+    pub(crate) fn handle_check(
         &mut self,
         now: Time,
         (group, address): (u32, &str),
@@ -144,7 +144,7 @@ impl Judge {
     }
 
     /// Returns why writes fail, given the master and the lease word of each group with slots.
-    pub fn judge(
+    pub(crate) fn judge(
         &mut self,
         now: Time,
         masters: &BTreeMap<u32, String>,
@@ -215,33 +215,38 @@ fn unreachable(group: u32, failure: &Failure, view: Option<View>) -> Finding {
 }
 
 /// Returns a finding if the proxy refuses new clients.
-pub fn full(clients: usize, max: usize) -> Option<Finding> {
+pub(crate) fn full(clients: usize, max: usize) -> Option<Finding> {
     let text =
         || format!("new clients are refused: raise proxy_max_clients ({max}), or add a proxy");
     (clients >= max).then(|| finding(FULL, 0, text(), BOTH))
 }
 
 /// Returns a finding if the proxy refuses new clients for lack of descriptors.
-pub fn out_of_files(usage: Usage) -> Option<Finding> {
+pub(crate) fn out_of_files(usage: Usage) -> Option<Finding> {
     let text = "new clients are refused: raise the limit of open files, or add a proxy";
     let is_out = usage.of == Limited::Files && usage.free() == 0;
     is_out.then(|| finding(FULL, 0, text.to_owned(), BOTH))
 }
 
 /// Returns the finding for a `CLIENT PAUSE` that has this much time left.
-pub fn paused(left: Duration) -> Option<Finding> {
+pub(crate) fn paused(left: Duration) -> Option<Finding> {
     let text =
         "a client has sent CLIENT PAUSE: wait for its end, or send CLIENT UNPAUSE to a proxy";
     (left > PAUSE_GRACE).then(|| finding("paused", 0, text.to_owned(), &[]))
 }
 
 /// Returns the finding for a group whose reads cannot be confirmed.
-pub fn no_set(group: u32) -> Finding {
+pub(crate) fn no_set(group: u32) -> Finding {
     finding("read-ack", group, format!("reads fail: {NO_SET}"), BOTH)
 }
 
 /// Creates a finding that says that writes fail.
-pub fn finding(reason: &str, group: u32, text: String, refuses: &'static [Traffic]) -> Finding {
+pub(crate) fn finding(
+    reason: &str,
+    group: u32,
+    text: String,
+    refuses: &'static [Traffic],
+) -> Finding {
     let problem = Problem::new(Problem::WRITES_FAIL, reason, group, text);
     Finding { problem, refuses }
 }

@@ -15,7 +15,7 @@ use crate::settings::Settings;
 const MEASUREMENT: &str = "codis_usage";
 
 /// Returns the write endpoint. A user in the settings takes precedence over one in the address.
-pub fn target(settings: &Settings) -> Result<Target, String> {
+pub(crate) fn target(settings: &Settings) -> Result<Target, String> {
     let server: Target = settings.metrics_report_influxdb_server.parse()?;
     let database = codis_runtime::http::percent_encoded(&settings.metrics_report_influxdb_database);
     let target = server.below(&format!(
@@ -29,7 +29,11 @@ pub fn target(settings: &Settings) -> Result<Target, String> {
 }
 
 /// Writes one point.
-pub async fn send(control: &Control, client: &Client, target: &Target) -> Result<(), String> {
+pub(crate) async fn send(
+    control: &Control,
+    client: &Client,
+    target: &Target,
+) -> Result<(), String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let nanos = now.map_or(0, |span| span.as_nanos());
     let line = line(&control.model, &control.stats(FLAG_RUNTIME), nanos);

@@ -19,7 +19,7 @@ const DATAGRAM_MAX: usize = 1432;
 const PORT_DEFAULT: u16 = 8125;
 
 /// Where gauges are sent to.
-pub fn target(server: &str) -> Result<String, String> {
+pub(crate) fn target(server: &str) -> Result<String, String> {
     let server = server.trim();
     codis_runtime::secret::check_address("it", server).map_err(|error| error.to_string())?;
     let server = to_dial(server.strip_prefix("udp://").unwrap_or(server));
@@ -30,7 +30,7 @@ pub fn target(server: &str) -> Result<String, String> {
 }
 
 /// Sends all gauges.
-pub async fn send(control: &Control, server: &str) -> Result<(), String> {
+pub(crate) async fn send(control: &Control, server: &str) -> Result<(), String> {
     let settings = control.settings();
     let prefix = &settings.metrics_report_statsd_prefix;
     let datagrams = datagrams(&lines(prefix, &control.model, &control.stats(FLAG_RUNTIME)));

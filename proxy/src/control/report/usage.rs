@@ -4,7 +4,7 @@ use codis_core::api::ProxyStats;
 
 /// A metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Metric {
+pub(crate) enum Metric {
     /// A whole number.
     Whole(u64),
     /// A fraction.
@@ -14,7 +14,7 @@ pub enum Metric {
 }
 
 /// Returns all metrics, in the order of Codis 3.2, from statistics that include the runtime part.
-pub fn metrics(stats: &ProxyStats) -> [(&'static str, Metric); 14] {
+pub(crate) fn metrics(stats: &ProxyStats) -> [(&'static str, Metric); 14] {
     use Metric::{Fraction, Text, Whole};
     let runtime = stats.runtime.clone().unwrap_or_default();
     [

@@ -25,7 +25,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 const ASK_IN_TROUBLE: Duration = Duration::from_nanos(1_000_000_000 / 3);
 
 /// Polls each of `sentinels` repeatedly. The tasks end when the set is dropped.
-pub fn ask_all(control: &Arc<Control>, sentinels: &[String], login: &Login) -> JoinSet<()> {
+pub(crate) fn ask_all(control: &Arc<Control>, sentinels: &[String], login: &Login) -> JoinSet<()> {
     let asking = |sentinel: &String| ask(control.clone(), sentinel.clone(), login.clone());
     sentinels.iter().map(asking).collect()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The registered sentinels.
 #[derive(Debug, Default)]
-pub struct Seen(BTreeMap<String, One>);
+pub(crate) struct Seen(BTreeMap<String, One>);
 
 /// The state of one sentinel.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ struct One {
 
 impl Seen {
     /// Replaces the set of sentinels, and discards the state of the others.
-    pub fn restart(&mut self, sentinels: &[String]) {
+    pub(crate) fn restart(&mut self, sentinels: &[String]) {
         self.0.retain(|sentinel, _| sentinels.contains(sentinel));
         for sentinel in sentinels {
             self.0.entry(sentinel.clone()).or_default().follows = None;
@@ -25,32 +25,32 @@ impl Seen {
     }
 
     /// Records that a sentinel is followed, or why it is not.
-    pub fn mark(&mut self, sentinel: &str, follows: Result<(), String>) {
+    pub(crate) fn mark(&mut self, sentinel: &str, follows: Result<(), String>) {
         if let Some(one) = self.0.get_mut(sentinel) {
             one.follows = Some(follows);
         }
     }
 
     /// Records a sentinel's down-after, or that it monitors no group.
-    pub fn set_pace(&mut self, sentinel: &str, down_after: Option<Duration>) {
+    pub(crate) fn set_pace(&mut self, sentinel: &str, down_after: Option<Duration>) {
         if let Some(one) = self.0.get_mut(sentinel) {
             one.down_after = down_after;
         }
     }
 
     /// Returns the longest down-after that any sentinel reported.
-    pub fn down_after(&self) -> Option<Duration> {
+    pub(crate) fn down_after(&self) -> Option<Duration> {
         self.0.values().filter_map(|one| one.down_after).max()
     }
 
     /// How many are followed.
-    pub fn followed(&self) -> usize {
+    pub(crate) fn followed(&self) -> usize {
         let follows = |one: &&One| one.follows == Some(Ok(()));
         self.0.values().filter(follows).count()
     }
 
     /// Those that are not followed, and why.
-    pub fn unfollowed(&self) -> BTreeMap<String, String> {
+    pub(crate) fn unfollowed(&self) -> BTreeMap<String, String> {
         let lost = |(sentinel, one): (&String, &One)| {
             let why = one.why_lost()?;
             Some((sentinel.clone(), why.to_owned()))
@@ -59,7 +59,7 @@ impl Seen {
     }
 
     /// Returns the reason if there are sentinels and none is followed.
-    pub fn all_lost(&self) -> Option<&str> {
+    pub(crate) fn all_lost(&self) -> Option<&str> {
         let reasons: Option<Vec<&str>> = self.0.values().map(One::why_lost).collect();
         // A refusal from one sentinel is more informative than another being unreachable.
         reasons?.into_iter().max_by_key(|why| refuses_us(why))

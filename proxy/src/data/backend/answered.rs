@@ -60,7 +60,7 @@ pub(crate) struct Answered {
 }
 
 impl Answered {
-    pub fn new(request: Request, reply: Reply<'_>, now: u64) -> Self {
+    pub(crate) fn new(request: Request, reply: Reply<'_>, now: u64) -> Self {
         let write = Self {
             request,
             reply: Kept::new(reply),
@@ -79,7 +79,7 @@ impl Answered {
     }
 
     /// Delivers the master's reply.
-    pub fn confirm(&self, master: &str) {
+    pub(crate) fn confirm(&self, master: &str) {
         self.charge(false);
         let reply = match &self.reply {
             Kept::Short(..) => Reply::Slice(self.reply.bytes()),
@@ -89,7 +89,7 @@ impl Answered {
     }
 
     /// Returns the request and the reply.
-    pub fn into_parts(self) -> (Request, Bytes) {
+    pub(crate) fn into_parts(self) -> (Request, Bytes) {
         self.charge(false);
         match self.reply {
             Kept::Long(bytes) => (self.request, bytes),
@@ -99,7 +99,7 @@ impl Answered {
 
     /// Resolves a reply that cannot be confirmed. Returns the request if it is to be sent again.
     #[must_use]
-    pub fn give_up(self, local: &Local, master: &str, reason: &str) -> Option<Request> {
+    pub(crate) fn give_up(self, local: &Local, master: &str, reason: &str) -> Option<Request> {
         let fallback = self.fallback();
         if fallback == Fallback::Repeat {
             self.charge(false);
@@ -114,13 +114,13 @@ impl Answered {
     }
 
     /// Like [`Answered::give_up`], but a read fails instead of being repeated.
-    pub fn abandon(mut self, local: &Local, master: &str, reason: &str) {
+    pub(crate) fn abandon(mut self, local: &Local, master: &str, reason: &str) {
         self.request.forbid_repeat();
         let _never = self.give_up(local, master, reason);
     }
 
     /// Ends the request without a confirmation. `unknown` is the error if it has changed data.
-    pub fn fail(self, master: &str, reason: &str, unknown: impl FnOnce() -> Bytes) {
+    pub(crate) fn fail(self, master: &str, reason: &str, unknown: impl FnOnce() -> Bytes) {
         let error = match self.fallback() {
             Fallback::Deliver => return self.confirm(master),
             Fallback::Repeat | Fallback::Fail => reply::unconfirmed(reason),

@@ -56,36 +56,36 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    pub const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.turns.len()
     }
 
-    pub const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.turns.is_empty()
     }
 
-    pub const fn bytes(&self) -> usize {
+    pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Request> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Request> {
         self.turns.iter().map(|waiting| &waiting.request)
     }
 
     /// Iterates over the first request of each session, with the number of its requests.
-    pub fn heads(&self) -> impl Iterator<Item = (&Request, usize)> {
+    pub(crate) fn heads(&self) -> impl Iterator<Item = (&Request, usize)> {
         self.turns.heads().map(|(head, len)| (&head.request, len))
     }
 
     /// Removes the requests for which `test` holds, and returns them in the order of their arrival.
-    pub fn take_if(&mut self, now: u64, test: impl Fn(&Request) -> bool) -> Vec<Request> {
+    pub(crate) fn take_if(&mut self, now: u64, test: impl Fn(&Request) -> bool) -> Vec<Request> {
         let taken = self.turns.take_if(|waiting| test(&waiting.request));
         Vec::from_iter(taken.into_iter().map(|waiting| self.release(waiting, now)))
     }
 
     /// Makes the next write judge the clients that have closed again. A line may be suspended for
     /// a probe that has become needless.
-    pub const fn recheck_departed(&mut self) {
+    pub(crate) const fn recheck_departed(&mut self) {
         self.hang_ups = 0;
     }
 

@@ -39,7 +39,7 @@ impl Companions {
 
     /// Returns the number of links that share the sessions of one.
     #[inline]
-    pub fn width(&self) -> u8 {
+    pub(crate) fn width(&self) -> u8 {
         self.width.get()
     }
 

@@ -115,7 +115,7 @@ pub(crate) struct State {
 
 /// A connection to one database of one backend.
 #[derive(Debug)]
-pub struct Conn {
+pub(crate) struct Conn {
     /// The backend.
     pub backend: BackendId,
     /// Its address.
@@ -197,18 +197,18 @@ impl Conn {
     }
 
     /// Returns true if a replica may be read over it.
-    pub fn is_readable(&self, now: u64) -> bool {
+    pub(crate) fn is_readable(&self, now: u64) -> bool {
         let state = self.state.borrow();
         state.link == LinkState::Up && state.stale_until <= now
     }
 
     /// Returns true if the link is up.
-    pub fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         self.state.borrow().link == LinkState::Up
     }
 
     /// Returns true if the link was lost or refused, and has not come back.
-    pub fn is_down(&self) -> bool {
+    pub(crate) fn is_down(&self) -> bool {
         matches!(self.state.borrow().link, LinkState::Down(..))
     }
 
@@ -218,13 +218,13 @@ impl Conn {
     }
 
     /// Returns true if nothing is queued or in flight.
-    pub fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         let state = self.state.borrow();
         state.queued() == 0 && state.flight.is_empty() && self.marks.len() == 0
     }
 
     /// Frees the memory of long queues.
-    pub fn trim(&self) {
+    pub(crate) fn trim(&self) {
         let mut state = self.state.borrow_mut();
         state.queue.shrink_to(QUEUE_LEN_KEPT);
         state.flight.shrink_to(QUEUE_LEN_KEPT);
@@ -235,14 +235,14 @@ impl Conn {
     }
 
     /// Returns the number of requests that have not been sent.
-    pub fn queued(&self) -> usize {
+    pub(crate) fn queued(&self) -> usize {
         self.state.borrow().queued()
     }
 
     /// Returns true if a session may not add to the queue; it is woken when that changes. A full
     /// queue stops only sessions with many pending requests, so that a hung backend does not keep
     /// the others from healthy backends.
-    pub fn is_full(&self, session: &Rc<Session>) -> bool {
+    pub(crate) fn is_full(&self, session: &Rc<Session>) -> bool {
         let mut state = self.state.borrow_mut();
         let is_own = || session.waits_for_much() || state.is_filled(QUEUE_FACTOR_MAX);
         if !(state.is_filled(1) && is_own() || state.is_hold_full()) {
@@ -271,7 +271,7 @@ impl Conn {
     }
 
     /// Queues a request.
-    pub fn push(&self, backends: &Backends, request: Request) {
+    pub(crate) fn push(&self, backends: &Backends, request: Request) {
         let mut state = self.state.borrow_mut();
         if let LinkState::Down(since, reason) = &state.link {
             let down = backends.local.now().saturating_sub(*since);
@@ -288,17 +288,17 @@ impl Conn {
     }
 
     /// Suspends reads from this replica, which has reported that its data is stale.
-    pub fn mark_stale(&self, until: u64) {
+    pub(crate) fn mark_stale(&self, until: u64) {
         self.state.borrow_mut().stale_until = until;
     }
 
     /// Dials, although no request waits for it yet.
-    pub fn want(&self) {
+    pub(crate) fn want(&self) {
         self.state.borrow_mut().want();
     }
 
     /// Ends the link as lost.
-    pub fn kill(&self, reason: &str) {
+    pub(crate) fn kill(&self, reason: &str) {
         let mut state = self.state.borrow_mut();
         if state.link == LinkState::Up {
             state.kill = Some(Rc::from(reason));
@@ -307,7 +307,7 @@ impl Conn {
     }
 
     /// Ends the connection; nothing may be pushed any more.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut state = self.state.borrow_mut();
         state.closing = true;
         state.wake();

@@ -28,7 +28,7 @@ pub(super) const PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 impl Conn {
     /// Checks the timeouts of this connection.
-    pub fn sweep(&self, backends: &Rc<Backends>) {
+    pub(crate) fn sweep(&self, backends: &Rc<Backends>) {
         self.show(backends);
         if self.is_up() {
             self.sweep_link(backends);

@@ -92,7 +92,7 @@ impl Drop for Reservation {
 
 impl Reservation {
     /// Returns an unused connection, or a new one.
-    pub async fn connect(self, db: u16, lane: Lane) -> Result<Exclusive, String> {
+    pub(crate) async fn connect(self, db: u16, lane: Lane) -> Result<Exclusive, String> {
         let connection = match self.take_idle(db, lane.protocol) {
             Some(connection) => connection,
             None => self.dial(db, lane.protocol).await?,
@@ -160,12 +160,12 @@ pub(crate) struct Exclusive {
 }
 
 impl Exclusive {
-    pub const fn backend(&self) -> BackendId {
+    pub(crate) const fn backend(&self) -> BackendId {
         self.reservation.backend
     }
 
     /// Switches to a database, and to the state of a lane's connections.
-    pub async fn adapt(&mut self, db: u16, lane: Lane) -> Result<(), String> {
+    pub(crate) async fn adapt(&mut self, db: u16, lane: Lane) -> Result<(), String> {
         let protocol = lane.protocol;
         if self.connection.is_no_touch != lane.is_no_touch {
             let state = if lane.is_no_touch { "ON" } else { "OFF" };
@@ -193,23 +193,23 @@ impl Exclusive {
     }
 
     /// Returns true if the server has neither sent anything unread nor closed the connection.
-    pub fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         self.connection.plain.is_quiet()
     }
 
     /// Abandons the request in flight, so that the kernel does not deliver it later.
-    pub fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         self.connection.plain.discard_unsent();
     }
 
     /// Like [`Exclusive::release`], for a connection that watches keys.
-    pub fn release_watching(mut self) {
+    pub(crate) fn release_watching(mut self) {
         self.connection.is_watching = true;
         self.release();
     }
 
     /// Returns the connection to the pool. It must have no request in flight and no watched key.
-    pub fn release(self) {
+    pub(crate) fn release(self) {
         let Reservation { backends, backend } = &self.reservation;
         if let Some(server) = backends.exclusive.servers.borrow_mut().get_mut(backend) {
             server.idle.push((backends.local.now(), self.connection));

@@ -63,7 +63,7 @@ pub(crate) struct Flow {
 impl Flow {
     /// Starts a new link, whose round trip is at most `handshake`, and `distance` by the kernel.
     /// The costs stay.
-    pub fn restart(&mut self, handshake: u64, distance: u64, now: u64) {
+    pub(crate) fn restart(&mut self, handshake: u64, distance: u64, now: u64) {
         self.window = Window::new(handshake, distance, now);
         (self.work, self.started, self.timed) = (0, None, None);
         self.costs.set_has_clock(true);
@@ -71,20 +71,20 @@ impl Flow {
 
     /// Returns true if the window has room for a request.
     #[inline]
-    pub const fn admits(&self, estimate: Estimate) -> bool {
+    pub(crate) const fn admits(&self, estimate: Estimate) -> bool {
         self.window.admits(estimate.cost)
     }
 
     /// Returns true if a pinned request may be sent although the window is full. `unanswered` is
     /// the size of the requests in flight.
-    pub const fn admits_rush(&self, estimate: Estimate, unanswered: u64) -> bool {
+    pub(crate) const fn admits_rush(&self, estimate: Estimate, unanswered: u64) -> bool {
         let has_room = self.work < RUSH_MICROS && unanswered < RUSH_BYTES;
         (estimate.cost.micros == 0 || has_room) && self.window.has_bytes_for_rush()
     }
 
     /// Returns true if the next request is to be sent between two [`CLOCK`]s.
     #[inline]
-    pub fn start_timing(&mut self, estimate: Estimate, now: u64) -> bool {
+    pub(crate) fn start_timing(&mut self, estimate: Estimate, now: u64) -> bool {
         estimate.cost.micros > 0
             && (self.window.is_busy() || estimate.is_slow())
             && self
@@ -94,7 +94,7 @@ impl Flow {
 
     /// Records a client's request that is sent now.
     #[inline]
-    pub fn launch(&mut self, estimate: Estimate) -> Charge {
+    pub(crate) fn launch(&mut self, estimate: Estimate) -> Charge {
         self.work += u64::from(estimate.cost.micros);
         let cost = self.window.launch(estimate.cost, estimate.is_steady);
         Charge::Request { estimate, cost }
@@ -102,7 +102,7 @@ impl Flow {
 
     /// Describes a link that has just sent `writes`, if its master syncs.
     #[inline]
-    pub fn load(&self, unanswered: usize, writes: Writes) -> Option<Load> {
+    pub(crate) fn load(&self, unanswered: usize, writes: Writes) -> Option<Load> {
         Some(Load {
             sync: self.batches.sync()?,
             bytes: unanswered,
@@ -114,7 +114,7 @@ impl Flow {
 
     /// Handles the next reply. `raw` is its request, or empty if that was abandoned.
     #[inline]
-    pub fn handle_reply(
+    pub(crate) fn handle_reply(
         &mut self,
         charge: Charge,
         session: impl FnOnce() -> u64,

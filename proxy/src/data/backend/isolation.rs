@@ -34,7 +34,7 @@ pub(super) struct Isolation {
 
 impl Isolation {
     #[inline]
-    pub fn company_of(self, request: &Request, estimate: Estimate) -> Company {
+    pub(crate) fn company_of(self, request: &Request, estimate: Estimate) -> Company {
         let is_suspect = request.ticket <= self.suspect_to
             && request.access != Access::Write
             && !request.is_unrepeatable();
@@ -48,7 +48,7 @@ impl Isolation {
 
     /// Returns true if a request may be sent. `in_flight` is the company of those in flight.
     #[inline]
-    pub fn admits(self, own: Company, in_flight: Option<Company>) -> bool {
+    pub(crate) fn admits(self, own: Company, in_flight: Option<Company>) -> bool {
         match in_flight {
             Some(others) => own == others && own != Company::None,
             None => own == Company::Ordinary || !self.has_unconfirmed,

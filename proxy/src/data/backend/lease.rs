@@ -43,18 +43,18 @@ pub(super) struct Admitted(Due);
 
 impl Admitted {
     /// Admits a request of the proxy itself.
-    pub fn own(raw: Bytes, now: u64) -> Self {
+    pub(super) fn own(raw: Bytes, now: u64) -> Self {
         Self(Due {
             request: Request::internal(raw, now),
             estimate: None,
         })
     }
 
-    pub const fn request(&self) -> &Request {
+    pub(super) const fn request(&self) -> &Request {
         &self.0.request
     }
 
-    pub fn into_due(self) -> Due {
+    pub(crate) fn into_due(self) -> Due {
         self.0
     }
 }

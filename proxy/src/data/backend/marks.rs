@@ -130,7 +130,7 @@ impl State {
 }
 
 impl Marks {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let channel = format!("codis:ack:{:016x}", RandomState::new().hash_one(0));
         // One more zero makes both forms equally long.
         let blanks = [("PUBLISH", 17), ("SPUBLISH", 16)].map(|(name, digits)| {
@@ -147,17 +147,17 @@ impl Marks {
 
     /// Returns true if the last lease had a set.
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.is_on.get()
     }
 
     /// Returns the number of writes that wait.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.state.borrow().writes.len()
     }
 
     /// Calls `visit` for each write that waits.
-    pub fn for_each(&self, mut visit: impl FnMut(&Request)) {
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(&Request)) {
         let state = self.state.borrow();
         state
             .writes
@@ -166,24 +166,24 @@ impl Marks {
     }
 
     /// Like [`Marks::for_each`], in reverse order.
-    pub fn for_each_newest_first(&self, visit: impl FnMut(&mut Request)) {
+    pub(crate) fn for_each_newest_first(&self, visit: impl FnMut(&mut Request)) {
         let mut state = self.state.borrow_mut();
         let all = state.writes.iter_mut().rev();
         all.map(|(_, write)| &mut write.request).for_each(visit);
     }
 
     /// Returns the position up to which writes cannot be confirmed.
-    pub fn void_to(&self) -> u64 {
+    pub(crate) fn void_to(&self) -> u64 {
         self.state.borrow().sent.void_to()
     }
 
     /// Returns the first byte of the link, from `taken` on, at which a write can be confirmed.
-    pub fn past_void(&self, taken: u64) -> u64 {
+    pub(crate) fn past_void(&self, taken: u64) -> u64 {
         self.state.borrow().sent.past_void(taken)
     }
 
     /// Frees the memory of a long queue.
-    pub fn trim(&self, kept: usize) {
+    pub(crate) fn trim(&self, kept: usize) {
         let mut state = self.state.borrow_mut();
         state.writes.shrink_to(kept);
         state.overtakers.shrink_to(kept);

@@ -76,7 +76,7 @@ pub(crate) struct Armed {
 
 impl Armed {
     /// Returns a registration of its own for each key.
-    pub fn split(mut self) -> impl Iterator<Item = (Bytes, Self)> {
+    pub(crate) fn split(mut self) -> impl Iterator<Item = (Bytes, Self)> {
         std::mem::take(&mut self.keys).into_iter().map(move |key| {
             let armed = Self {
                 tracker: Rc::clone(&self.tracker),

@@ -32,7 +32,7 @@ pub(crate) struct Plain {
 }
 
 impl Plain {
-    pub async fn open(backends: &Backends, to: Endpoint<'_>) -> Result<Self, String> {
+    pub(crate) async fn open(backends: &Backends, to: Endpoint<'_>) -> Result<Self, String> {
         Ok(Self {
             // A dial needs much more state than a task that waits.
             stream: Box::pin(dial::open_plain(backends, to)).await?,
@@ -44,13 +44,13 @@ impl Plain {
         })
     }
 
-    pub async fn send(&mut self, requests: &[u8]) -> Result<(), String> {
+    pub(crate) async fn send(&mut self, requests: &[u8]) -> Result<(), String> {
         let written = self.stream.send(requests).await;
         written.map_err(|error| error.to_string())
     }
 
     /// Returns the next reply or push message. This method is cancel safe.
-    pub async fn reply(&mut self) -> Result<Bytes, String> {
+    pub(crate) async fn reply(&mut self) -> Result<Bytes, String> {
         loop {
             let scanned = self.scanner.scan(&self.buf);
             if let Some(len) = scanned.map_err(|error| error.to_string())? {
@@ -81,18 +81,18 @@ impl Plain {
     }
 
     /// Sends one request, and returns its reply.
-    pub async fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Bytes, String> {
+    pub(crate) async fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Bytes, String> {
         self.send(&raw::encode(args)).await?;
         self.reply().await
     }
 
     /// Makes the kernel drop what it has not delivered when the connection is closed.
-    pub fn discard_unsent(&self) {
+    pub(crate) fn discard_unsent(&self) {
         let _ = rustix::net::sockopt::set_socket_linger(self.stream.tcp(), Some(Duration::ZERO));
     }
 
     /// Returns true if the server has neither sent anything unread nor closed the connection.
-    pub fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         let flags = rustix::net::RecvFlags::PEEK | rustix::net::RecvFlags::DONTWAIT;
         let peeked = rustix::net::recv(self.stream.tcp(), &mut [0], flags);
         self.buf.is_empty() && matches!(peeked, Err(rustix::io::Errno::AGAIN))

@@ -34,7 +34,7 @@ type Lanes = Vec<Option<Rc<Conn>>>;
 
 /// The backend connections of one worker.
 #[derive(Debug)]
-pub struct Backends {
+pub(crate) struct Backends {
     pub(crate) local: Rc<Local>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) table: RefCell<Arc<Table>>,

@@ -45,7 +45,7 @@ type Last = HashMap<(u64, SlotId), u64>;
 impl Backends {
     /// Keeps a request that a server refused by role. When there is no room, or its hold is over,
     /// the refusal goes to the client.
-    pub fn refuse(&self, request: Request, reply: Reply<'_>) {
+    pub(crate) fn refuse(&self, request: Request, reply: Reply<'_>) {
         request.undo_attempt();
         self.keep_refused(request, reply, Outcome::Answered);
     }
@@ -92,13 +92,13 @@ impl Backends {
     }
 
     /// Returns true if any request waits for a server that refused it by role.
-    pub fn has_refused(&self) -> bool {
+    pub(crate) fn has_refused(&self) -> bool {
         !self.refused.borrow().is_empty()
     }
 
     /// Stops retrying the earlier requests of the same session and slot, because `run` has been
     /// executed.
-    pub fn keep_order(&self, run: &Request) {
+    pub(crate) fn keep_order(&self, run: &Request) {
         let Some(session) = run.session() else {
             return;
         };

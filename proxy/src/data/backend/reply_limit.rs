@@ -27,7 +27,7 @@ pub(super) struct ReplyLimit {
 }
 
 impl ReplyLimit {
-    pub fn new(shared: &Arc<Shared>) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
         Self {
             share: Share::new(shared.clone(), None),
             max: shared.buffered_max(),
@@ -38,7 +38,7 @@ impl ReplyLimit {
     /// Applies the limit to the reply at the start of `buf`, after each read. `whole` receives its
     /// size so far, and returns that of the client's reply, of which it may be a part.
     #[inline]
-    pub fn enforce(
+    pub(crate) fn enforce(
         &mut self,
         buf: &mut BytesMut,
         scanner: &mut ReplyScanner,

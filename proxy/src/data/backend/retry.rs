@@ -34,7 +34,7 @@ const OPAQUE: &str = "EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO FUNCTION RE
 
 /// How far a request got on a connection that is lost or no longer right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sent {
+pub(crate) enum Sent {
     /// No byte of it was sent.
     Nothing,
     /// The backend cannot have received all of it, so it cannot have run.
@@ -49,7 +49,7 @@ pub enum Sent {
 
 /// What becomes of such a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// It is retried until its hold expires.
     Again,
     /// The client gets the error "outcome unknown".
@@ -59,7 +59,7 @@ pub enum Verdict {
 }
 
 /// Returns the verdict on a request whose connection can no longer answer.
-pub const fn on_loss(access: Access, sent: Sent) -> Verdict {
+pub(crate) const fn on_loss(access: Access, sent: Sent) -> Verdict {
     judge_loss(request::effect(access, true), sent, false)
 }
 
@@ -82,7 +82,7 @@ pub(super) const fn judge_loss(effect: Effect, sent: Sent, is_overtaken: bool) -
 }
 
 /// Returns true unless all commands of the request are known to be too cheap to block a server.
-pub fn may_block(raw: &[u8]) -> bool {
+pub(crate) fn may_block(raw: &[u8]) -> bool {
     !names(raw).all(|name| is_among(name, &[CHEAP_READS, FRAMING]))
 }
 
@@ -154,7 +154,7 @@ fn is_among(name: &[u8], lists: &[&str]) -> bool {
 /// role or state, so that the same request may run elsewhere or later: the old master was demoted
 /// (`READONLY`), lost its own master (`MASTERDOWN`) or has just started (`LOADING`). The code alone
 /// proves nothing, since a script that has written may end with an error of its own making.
-pub fn is_not_executed(reply: &[u8]) -> bool {
+pub(crate) fn is_not_executed(reply: &[u8]) -> bool {
     match reply.strip_prefix(b"-LOADING ") {
         Some(text) => text.ends_with(b" is loading the dataset in memory\r\n"),
         None => [
@@ -187,13 +187,13 @@ pub(crate) fn is_out_of_service(reply: &[u8]) -> bool {
 }
 
 /// Returns true if a blocked command has ended because its master became a replica.
-pub fn is_demoted(reply: &[u8]) -> bool {
+pub(crate) fn is_demoted(reply: &[u8]) -> bool {
     reply.starts_with(b"-UNBLOCKED force unblock")
 }
 
 /// Returns true if an error reply says that a master did not run a write because it has too few
 /// replicas.
-pub fn lacks_replicas(reply: &[u8]) -> bool {
+pub(crate) fn lacks_replicas(reply: &[u8]) -> bool {
     [
         &b"-NOREPLICAS Not enough good replicas to write.\r\n"[..],
         b"-NOREPLICAS Not enough good slaves to write.\r\n",
@@ -204,7 +204,7 @@ pub fn lacks_replicas(reply: &[u8]) -> bool {
 /// Returns true if a reply to `PING` shows that the server is alive. Errors count too: a server
 /// with a full disk still serves reads, and one that is busy or loading will answer. The exceptions
 /// are the errors after which a server closes the connection.
-pub fn is_alive(reply: &[u8]) -> bool {
+pub(crate) fn is_alive(reply: &[u8]) -> bool {
     [&b"-ERR max number of clients"[..], b"-DENIED "]
         .iter()
         .all(|refusal| !reply.starts_with(refusal))
@@ -212,14 +212,14 @@ pub fn is_alive(reply: &[u8]) -> bool {
 
 /// Returns true if an error reply to `AUTH` or `SELECT` is permanent: a wrong password, or a
 /// database that does not exist.
-pub fn is_final(reply: &[u8]) -> bool {
+pub(crate) fn is_final(reply: &[u8]) -> bool {
     let passes = [&b"-BUSY "[..], b"-LOADING ", b"-MASTERDOWN "];
     is_alive(reply) && !passes.iter().any(|code| reply.starts_with(code))
 }
 
 /// Returns true if an error reply says that the server does not have the script that was called, so
 /// that nothing ran. A script that has written may end with an error that begins like this.
-pub fn lacks_script(reply: &[u8]) -> bool {
+pub(crate) fn lacks_script(reply: &[u8]) -> bool {
     [
         &b"-NOSCRIPT No matching script. Please use EVAL.\r\n"[..],
         b"-NOSCRIPT No matching script.\r\n",
@@ -244,7 +244,7 @@ pub(crate) fn is_unsupported(reply: &[u8]) -> bool {
 
 /// Returns true if a reply to `HELLO 3` shows that the server never speaks RESP3, rather than not
 /// now.
-pub fn lacks_resp3(reply: &[u8]) -> bool {
+pub(crate) fn lacks_resp3(reply: &[u8]) -> bool {
     [&b"-ERR unknown command"[..], b"-NOPROTO"]
         .iter()
         .any(|code| reply.starts_with(code))

@@ -31,7 +31,7 @@ pub(super) struct Rules {
 impl Rules {
     /// Returns true if the reply to a request that is sent now will need a mark.
     #[inline]
-    pub fn awaits_set(self, request: &Request) -> bool {
+    pub(crate) fn awaits_set(self, request: &Request) -> bool {
         self.has_set && self.judge(request, Answer::Value) == Verdict::AwaitSet
     }
 

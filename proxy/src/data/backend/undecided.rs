@@ -203,7 +203,7 @@ impl Conn {
 }
 
 impl Undecided {
-    pub fn requests(&self) -> impl Iterator<Item = &Request> {
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Request> {
         self.entries.iter().map(|it| it.1.request())
     }
 

@@ -38,7 +38,7 @@ pub(crate) const MARKS: [[&str; 3]; 2] =
 
 /// A request of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// `PUBLISH`.
     Mark,
     /// `WAIT`.
@@ -72,7 +72,7 @@ struct State {
 
 /// The writes of one worker to one server that wait for its replicas.
 #[derive(Debug)]
-pub struct WriteAcks {
+pub(crate) struct WriteAcks {
     backend: BackendId,
     address: Rc<str>,
     local: Rc<Local>,

@@ -51,7 +51,7 @@ pub(super) fn are_too_many(shared: &Shared) -> bool {
 }
 
 impl Departed {
-    pub fn new(io: &Io) -> Self {
+    pub(super) fn new(io: &Io) -> Self {
         let shared = io.session.local.shared.clone();
         shared.departed.fetch_add(1, Ordering::Relaxed);
         if io.has_closed_promptly() {
@@ -68,7 +68,7 @@ impl Departed {
     }
 
     /// Takes the next step of the probe if that is due. Fails if the client has left.
-    pub fn probe(&mut self, io: &Io) -> io::Result<()> {
+    pub(crate) fn probe(&mut self, io: &Io) -> io::Result<()> {
         let (session, now) = (&io.session, io.session.local.now());
         if io.stream.is_reset() {
             return Err(io::ErrorKind::ConnectionReset.into());
@@ -90,7 +90,7 @@ impl Departed {
 
     /// Handles the end of the client's turn. Returns true if its socket is to be closed.
     #[cold]
-    pub fn end_turn(&mut self, io: &Io) -> bool {
+    pub(crate) fn end_turn(&mut self, io: &Io) -> bool {
         let (session, now) = (&io.session, io.session.local.now());
         let (_, bytes_out) = session.totals();
         let has_written = std::mem::replace(&mut self.bytes_out, bytes_out) < bytes_out;

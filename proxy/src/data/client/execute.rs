@@ -33,7 +33,7 @@ use crate::route::Table;
 
 impl Io {
     /// Executes the scanned request of `len` bytes. Returns false if it has to wait.
-    pub fn execute(&mut self, client: &mut ClientState, len: usize) -> bool {
+    pub(crate) fn execute(&mut self, client: &mut ClientState, len: usize) -> bool {
         if self.job.is_some() && !self.finish_job(client) {
             return false;
         }

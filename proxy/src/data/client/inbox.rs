@@ -44,7 +44,7 @@ impl From<BytesMut> for Inbox {
 
 impl Inbox {
     /// Drops the first `len` bytes.
-    pub fn advance(&mut self, len: usize) {
+    pub(crate) fn advance(&mut self, len: usize) {
         match &mut self.frozen {
             Some((_, at)) => *at += len,
             None => self.buf.advance(len),
@@ -52,7 +52,7 @@ impl Inbox {
     }
 
     /// Takes the first `len` bytes, which are a request.
-    pub fn take(&mut self, len: usize) -> Raw {
+    pub(crate) fn take(&mut self, len: usize) -> Raw {
         if self.frozen.is_none() && self.buf.len() > FREEZE_BYTES_MAX {
             let raw = self.buf.split_to(len).freeze();
             buffer::release(&mut self.buf, len);
@@ -66,7 +66,7 @@ impl Inbox {
     }
 
     /// Ends the frozen state, so that more bytes can be appended to the rest.
-    pub fn thaw(&mut self) {
+    pub(crate) fn thaw(&mut self) {
         if let Some((whole, at)) = self.frozen.take() {
             self.buf.extend_from_slice(&whole[at..]);
         }
@@ -74,7 +74,7 @@ impl Inbox {
 
     /// Returns the emptied buffer, after copying out its content. Returns `None` if the content is
     /// larger than `len_max`.
-    pub fn give_back(&mut self, len_max: usize) -> Option<BytesMut> {
+    pub(crate) fn give_back(&mut self, len_max: usize) -> Option<BytesMut> {
         if self.buf.len() > len_max {
             return None;
         }
@@ -87,19 +87,19 @@ impl Inbox {
     }
 
     /// Drops everything.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.frozen = None;
         self.buf.clear();
     }
 
     /// Returns the buffer to read into. The inbox must not be frozen.
-    pub fn buffer(&mut self) -> &mut BytesMut {
+    pub(crate) fn buffer(&mut self) -> &mut BytesMut {
         debug_assert!(self.frozen.is_none(), "what is frozen comes first");
         &mut self.buf
     }
 
     /// Returns the allocated size in bytes.
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         let frozen = self.frozen.as_ref();
         let frozen = frozen.map_or(0, |(whole, at)| whole.len() - at);
         frozen + self.buf.capacity()

@@ -18,7 +18,7 @@ use crate::data::session::buffer_pool::Intake;
 use crate::data::session::{InputProgress, PROMPT_MAX, Session};
 
 /// The largest request. Because of it, positions inside a request fit in 32 bits.
-pub const REQUEST_BYTES_MAX: usize = 1024 * 1024 * 1024;
+pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// The initial size of a read. It grows up to `session_recv_bufsize` while reads fill the buffer.
 const READ_BYTES_MIN: usize = 16 * 1024;
 /// The rest of a request is copied out of a borrowed buffer, up to this size.
@@ -74,7 +74,7 @@ pub(super) struct Io {
 }
 
 /// Closes a connection so that the client can read everything that was written.
-pub async fn linger(stream: Stream) {
+pub(crate) async fn linger(stream: Stream) {
     stream.finish();
     let Ok(stream) = watch(stream) else {
         return;
@@ -94,7 +94,7 @@ pub async fn linger(stream: Stream) {
 }
 
 impl Io {
-    pub fn new(router: Rc<Router>, session: Rc<Session>, stream: Stream) -> Self {
+    pub(super) fn new(router: Rc<Router>, session: Rc<Session>, stream: Stream) -> Self {
         Self {
             lane: (session.id % u64::from(router.local.settings.lanes())) as u16,
             companion: 0,
@@ -118,7 +118,7 @@ impl Io {
         }
     }
 
-    pub const fn on_event(&mut self, ready: Ready) {
+    pub(crate) const fn on_event(&mut self, ready: Ready) {
         self.readable |= ready.readable;
         self.writable |= ready.writable;
         self.ended |= ready.ended;
@@ -126,7 +126,7 @@ impl Io {
 
     /// Records how much of the input was sent before the client could see a failed write.
     #[inline]
-    pub fn bound_holes(&self) {
+    pub(crate) fn bound_holes(&self) {
         if self.session.has_holes() {
             self.session.bound_holes(InputProgress {
                 read: self.bytes_in,
@@ -137,7 +137,7 @@ impl Io {
     }
 
     /// Writes the replies that are complete, as far as the socket accepts them.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(super) fn flush(&mut self) -> io::Result<()> {
         self.bound_holes();
         if self.writable {
             self.writable = self.session.flush(&self.stream)? && self.stream.flush()?;
@@ -146,7 +146,7 @@ impl Io {
     }
 
     /// Iterates over the arguments of the scanned request.
-    pub fn args(&self) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn args(&self) -> impl Iterator<Item = &[u8]> {
         self.scanner
             .args()
             .iter()
@@ -154,14 +154,14 @@ impl Io {
     }
 
     /// Encodes the scanned request as a multi-bulk.
-    pub fn encode_args(&self) -> Bytes {
+    pub(crate) fn encode_args(&self) -> Bytes {
         raw::encode(&self.args().collect::<Vec<_>>())
     }
 
     /// Removes the scanned request of `len` bytes from the buffer. It is encoded again only if a
     /// server would not accept its original bytes.
     #[inline]
-    pub fn take_raw(&mut self, len: usize) -> Raw {
+    pub(crate) fn take_raw(&mut self, len: usize) -> Raw {
         if self.scanner.is_verbatim() {
             return self.buf.take(len);
         }
@@ -171,7 +171,7 @@ impl Io {
     }
 
     /// Reads once. `is_blocked` is true if a complete request waits in the buffer.
-    pub fn read(&mut self, is_blocked: bool) -> io::Result<()> {
+    pub(super) fn read(&mut self, is_blocked: bool) -> io::Result<()> {
         let is_idle = !is_blocked && self.session.is_answered();
         self.make_room();
         let spare = self.buf.capacity() - self.buf.len();
@@ -210,7 +210,7 @@ impl Io {
     }
 
     /// Returns true if the client, which has just closed, did so right after its last request.
-    pub fn has_closed_promptly(&self) -> bool {
+    pub(crate) fn has_closed_promptly(&self) -> bool {
         let (since_read, _) = self.session.idle();
         let has_new_input = || {
             Duration::from_micros(since_read) <= PROMPT_MAX
@@ -224,7 +224,7 @@ impl Io {
     }
 
     /// Returns true if the last request in the buffer is `QUIT`.
-    pub fn ends_with_quit(&self) -> bool {
+    pub(crate) fn ends_with_quit(&self) -> bool {
         let mut lines = self
             .buf
             .trim_ascii_end()
@@ -248,7 +248,7 @@ impl Io {
     }
 
     /// Returns the buffer to the worker. The rest of a request stays here.
-    pub fn release_buffer(&mut self) {
+    pub(crate) fn release_buffer(&mut self) {
         if self.buf.capacity() == 0 || (!self.is_borrowed && !self.buf.is_empty()) {
             return;
         }

@@ -191,7 +191,7 @@ pub(crate) struct Acceptor {
 
 impl Acceptor {
     /// Accepted sockets inherit the options of the listening socket.
-    pub fn new(listener: Listener, keepalive_period: Duration) -> io::Result<Self> {
+    pub(crate) fn new(listener: Listener, keepalive_period: Duration) -> io::Result<Self> {
         let has_packets = listener.has_packets()?;
         let is_tcp = matches!(listener.bound()?, Bound::Tcp(_));
         let listener = OwnedFd::from(listener);
@@ -206,7 +206,7 @@ impl Acceptor {
         })
     }
 
-    pub async fn accept(&self) -> io::Result<(OwnedFd, Option<SocketAddr>)> {
+    pub(crate) async fn accept(&self) -> io::Result<(OwnedFd, Option<SocketAddr>)> {
         loop {
             let mut ready = self.listener.readable().await?;
             match self.accept_now() {

@@ -16,7 +16,7 @@ const REQUEST_BYTES_MAX: usize = 64 * 1024;
 impl Io {
     /// Describes the scanned request. Like Redis, it omits those that are rejected.
     #[cold]
-    pub fn monitored(
+    pub(crate) fn monitored(
         &self,
         client: &ClientState,
         action: &Action,

@@ -20,7 +20,7 @@ impl Io {
     /// Returns `None` if the scanned request may run, and otherwise whether it was answered. If it
     /// was not, the session is woken when the pause ends.
     #[cold]
-    pub fn meet_pause(&mut self, client: &ClientState) -> Option<bool> {
+    pub(crate) fn meet_pause(&mut self, client: &ClientState) -> Option<bool> {
         let shared = &self.router.local.shared;
         let may_write = self.pausable(client)?;
         shared.pause.left(may_write)?;

@@ -36,7 +36,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub fn new(router: Rc<Router>) -> Self {
+    pub(crate) fn new(router: Rc<Router>) -> Self {
         Self {
             local: router.local.clone(),
             router,
@@ -59,7 +59,7 @@ impl Clients {
     }
 
     /// Lists and closes clients for the control side, for as long as the worker lives.
-    pub async fn answer_censuses(self: Rc<Self>) {
+    pub(crate) async fn answer_censuses(self: Rc<Self>) {
         let Some(mut censuses) = self.local.port.censuses.take_receiver() else {
             return;
         };
@@ -78,7 +78,7 @@ impl Clients {
     }
 
     /// Reports when the requests that are in flight at each question have been answered.
-    pub async fn answer_drains(self: Rc<Self>) {
+    pub(crate) async fn answer_drains(self: Rc<Self>) {
         let Some(mut drains) = self.local.port.drains.take_receiver() else {
             return;
         };
@@ -94,7 +94,7 @@ impl Clients {
     }
 
     /// Passes signals to the clients of this worker, for as long as it lives.
-    pub async fn deliver_letters(self: Rc<Self>) {
+    pub(crate) async fn deliver_letters(self: Rc<Self>) {
         let Some(mut letters) = self.local.port.letters.take_receiver() else {
             return;
         };
@@ -123,13 +123,13 @@ impl Clients {
     }
 
     /// Returns true if there is neither a session nor a handshake that will start one.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.sessions.borrow().is_empty() && self.local.counters().tls.in_progress.get() == 0
     }
 
     /// Closes the RESP3 sessions once a server turns out not to support RESP3. When their clients
     /// reconnect, `HELLO 3` is refused.
-    pub fn close_resp3(&self) {
+    pub(crate) fn close_resp3(&self) {
         if self.local.shared.lacks_resp3() && !self.has_closed_resp3.replace(true) {
             let sessions = self.sessions.borrow();
             sessions
@@ -140,7 +140,7 @@ impl Clients {
     }
 
     /// Applies new rules of users to all sessions, including those that send nothing.
-    pub fn apply_rules(&self) {
+    pub(crate) fn apply_rules(&self) {
         let version = self.local.shared.users.version();
         if self.rules.replace(version) != version {
             for session in self.sessions.borrow().values() {
@@ -150,7 +150,7 @@ impl Clients {
     }
 
     /// Closes the sessions that lose nothing by it. New and busy ones are still served.
-    pub fn close_quiet(&self) {
+    pub(crate) fn close_quiet(&self) {
         for session in self.sessions.borrow().values() {
             let (read, _) = session.idle();
             if read >= QUIET_MIN.as_micros() as u64 {
@@ -160,7 +160,7 @@ impl Clients {
     }
 
     /// Schedules the sessions that `session_max_buffered` affects, so that they free memory.
-    pub fn wake_largest(&self) {
+    pub(crate) fn wake_largest(&self) {
         let sessions = self.sessions.borrow();
         let largest = self.local.shared.largest_sessions().into_iter();
         for session in largest.filter_map(|id| sessions.get(&id)) {
@@ -169,7 +169,7 @@ impl Clients {
     }
 
     /// Schedules the clients that have closed, if some of them must free their descriptors.
-    pub fn wake_departed(&self) {
+    pub(crate) fn wake_departed(&self) {
         if super::departed::are_too_many(&self.local.shared) {
             for session in self.sessions.borrow().values() {
                 if session.has_hung_up() && session.is_delayed() {
@@ -180,7 +180,7 @@ impl Clients {
     }
 
     /// Closes the sessions that have timed out.
-    pub fn close_expired(&self) {
+    pub(crate) fn close_expired(&self) {
         let (settings, shared) = (&self.local.settings, &self.local.shared);
         let recv = settings.session_recv_timeout.duration().as_micros() as u64;
         let send = settings.session_send_timeout.duration().as_micros() as u64;

@@ -102,7 +102,7 @@ pub(crate) struct ClientState {
 
 impl ClientState {
     /// Returns the state of a new connection.
-    pub fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             authenticated: settings.is_open(),
             has_users: settings.has_users(),
@@ -120,12 +120,12 @@ impl ClientState {
     }
 
     /// Discards the open transaction and the watched keys.
-    pub fn end_transaction(&mut self) {
+    pub(crate) fn end_transaction(&mut self) {
         (self.queue, self.watch) = (None, None);
     }
 
     /// Returns the memory of the open transaction.
-    pub fn queued_bytes(&self) -> usize {
+    pub(crate) fn queued_bytes(&self) -> usize {
         self.queue.as_ref().map_or(0, |queue| queue.bytes)
     }
 

@@ -140,7 +140,7 @@ impl Call<'_> {
 
 impl ClientState {
     /// Adds what the client's commands have set to the description of its connection.
-    pub fn describe(&self, connection: ClientInfo) -> ClientInfo {
+    pub(crate) fn describe(&self, connection: ClientInfo) -> ClientInfo {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let tally = self.subscriptions.as_ref().filter(|it| !it.is_empty());
         let count = |kind| tally.map_or(0, |it| it.of(kind));

@@ -6,7 +6,7 @@ use codis_core::resp::{Protocol, Value, write_array, write_simple};
 use crate::route::{Route, Table};
 
 /// All slots.
-pub fn all(table: &Table, protocol: Protocol) -> Bytes {
+pub(crate) fn all(table: &Table, protocol: Protocol) -> Bytes {
     let mut out = Vec::with_capacity(table.routes.len() * 64);
     write_array(&mut out, table.routes.len());
     for route in &table.routes {
@@ -16,7 +16,7 @@ pub fn all(table: &Table, protocol: Protocol) -> Bytes {
 }
 
 /// One slot.
-pub fn one(route: &Route, protocol: Protocol) -> Bytes {
+pub(crate) fn one(route: &Route, protocol: Protocol) -> Bytes {
     let mut out = Vec::with_capacity(64);
     entry(&mut out, route, protocol);
     Bytes::from(out)

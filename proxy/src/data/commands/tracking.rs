@@ -38,7 +38,7 @@ pub(crate) struct Tracking {
 impl ClientState {
     /// Sends the invalidations that have waited for replies.
     #[inline]
-    pub fn deliver_invalidations(&self) {
+    pub(crate) fn deliver_invalidations(&self) {
         if let Some(tracking) = &self.tracking
             && let Some((_, cache)) = &*tracking.active.borrow()
         {

@@ -65,11 +65,11 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.commands.len()
     }
 
-    pub fn may_write(&self) -> bool {
+    pub(crate) fn may_write(&self) -> bool {
         let writes = |it: &Remote| it.access == Access::Write;
         let mut commands = self.commands.iter();
         commands.any(|it| matches!(it, Queued::Step(Step::Remote(it)) if writes(it)))

@@ -31,7 +31,7 @@ pub(crate) enum To {
 impl To {
     /// Like [`To::Slots`], but a request for one slot also waits for the end of a key-by-key
     /// migration, instead of joining it.
-    pub fn master(slots: &[SlotId]) -> Self {
+    pub(crate) fn master(slots: &[SlotId]) -> Self {
         Self::Slots(slots.iter().chain(slots.first()).copied().collect())
     }
 }
@@ -72,7 +72,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    pub fn new(to: impl Into<To>, access: Access, raw: Bytes) -> Self {
+    pub(crate) fn new(to: impl Into<To>, access: Access, raw: Bytes) -> Self {
         let to = to.into();
         Self {
             effect: request::effect(access, matches!(to, To::Slots(_))),
@@ -98,7 +98,7 @@ impl Order {
     }
 
     /// Wraps encoded commands in `MULTI` and `EXEC`. The reply is that of `EXEC`.
-    pub fn transaction(to: impl Into<To>, access: Access, commands: &[Bytes]) -> Self {
+    pub(crate) fn transaction(to: impl Into<To>, access: Access, commands: &[Bytes]) -> Self {
         let mut raw = b"*1\r\n$5\r\nMULTI\r\n".to_vec();
         let exec = b"*1\r\n$4\r\nEXEC\r\n";
         raw.reserve(commands.iter().map(Bytes::len).sum::<usize>() + exec.len());
@@ -120,7 +120,7 @@ struct Awaited {
 
 impl Task {
     /// Sends one command at once, and returns a future for its reply.
-    pub fn send(
+    pub(crate) fn send(
         &self,
         to: impl Into<To>,
         access: Access,
@@ -130,7 +130,7 @@ impl Task {
     }
 
     /// Sends a request at once, and returns a future for its reply.
-    pub fn submit(&self, order: Order) -> impl Future<Output = Answer> + use<> {
+    pub(crate) fn submit(&self, order: Order) -> impl Future<Output = Answer> + use<> {
         let router = &self.router;
         router.local.tick();
         router.local.mark_busy();

@@ -23,12 +23,12 @@ pub(super) struct Binding(Rc<Cell<Option<u64>>>);
 
 impl Binding {
     /// Returns true if a fact has been learned on a link.
-    pub fn is_bound(&self) -> bool {
+    pub(crate) fn is_bound(&self) -> bool {
         self.0.get().is_some()
     }
 
     /// Returns true if a request may be sent on the link with this number.
-    pub fn takes(&self, link: u64) -> bool {
+    pub(crate) fn takes(&self, link: u64) -> bool {
         self.0.update(|bound| bound.or(Some(link)));
         self.0.get() == Some(link)
     }

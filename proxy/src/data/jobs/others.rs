@@ -64,7 +64,7 @@ pub(crate) struct Kill {
 }
 
 impl Kill {
-    pub async fn run(self, task: Task) -> Answer {
+    pub(crate) async fn run(self, task: Task) -> Answer {
         let others = ask(&task, |answer| Inquiry::Kill(self.filter, answer)).await?;
         task.changes.closes.set(self.kills_own);
         Ok(match others + usize::from(self.kills_own) {

@@ -17,7 +17,7 @@ pub(super) struct Streams<'a> {
 
 impl Streams<'_> {
     /// Encodes the request for the streams with these numbers.
-    pub fn encode_for(self, numbers: &[usize]) -> Bytes {
+    pub(crate) fn encode_for(self, numbers: &[usize]) -> Bytes {
         let keys = numbers.iter().map(|number| &self.keys[*number]);
         let ids = numbers.iter().map(|number| &self.ids[*number]);
         let words: Vec<_> = self.options.iter().chain(keys).chain(ids).collect();
@@ -25,7 +25,7 @@ impl Streams<'_> {
     }
 
     /// Joins the replies to [`Self::encode_for`] in the order of the request, and skips errors.
-    pub fn join(self, replies: &[(Vec<usize>, Bytes)]) -> Value {
+    pub(super) fn join(self, replies: &[(Vec<usize>, Bytes)]) -> Value {
         let (mut all, mut is_map) = (Vec::new(), false);
         for (numbers, reply) in replies {
             let streams = match Value::of_reply(reply) {

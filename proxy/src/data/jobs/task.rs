@@ -64,28 +64,28 @@ impl Task {
 
     /// Returns a handle for requests whose replies become one, so that the limit of a reply
     /// applies to their sum.
-    pub fn collecting(&self) -> Self {
+    pub(crate) fn collecting(&self) -> Self {
         Self {
             collected: Some(Rc::default()),
             ..self.clone()
         }
     }
 
-    pub fn backends(&self) -> &Rc<Backends> {
+    pub(crate) fn backends(&self) -> &Rc<Backends> {
         &self.router.backends
     }
 
     /// Returns the current routes.
-    pub fn table(&self) -> Arc<Table> {
+    pub(crate) fn table(&self) -> Arc<Table> {
         self.backends().table.borrow().clone()
     }
 
     /// Fails later requests unless another database has this pin too.
-    pub fn rely_on(&self, db: u16, pin: Option<SlotId>) {
+    pub(crate) fn rely_on(&self, db: u16, pin: Option<SlotId>) {
         self.pins.borrow_mut().push((db, pin));
     }
 
-    pub fn check_pins(&self) -> Result<(), Failure> {
+    pub(crate) fn check_pins(&self) -> Result<(), Failure> {
         let table = self.backends().table.borrow();
         let pins = self.pins.borrow();
         if pins.iter().any(|(db, pin)| table.pins.slot(*db) != *pin) {
@@ -103,7 +103,7 @@ impl Task {
     }
 
     /// Waits until the routes, a lease or a connection may have changed.
-    pub async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         let _ = timeout(RECHECK, self.backends().changed.notified()).await;
     }
 
@@ -111,7 +111,7 @@ impl Task {
     ///
     /// # Errors
     /// A slot is offline, or the slots are on several groups.
-    pub fn open_master(&self, slots: &[SlotId]) -> Result<Option<BackendId>, Failure> {
+    pub(crate) fn open_master(&self, slots: &[SlotId]) -> Result<Option<BackendId>, Failure> {
         let table = self.backends().table.borrow();
         let routes = || slots.iter().map(|slot| table.route(*slot));
         if routes().any(|route| route.hold_for(self.db) != Hold::Open) || self.awaits_pin(slots) {
@@ -126,7 +126,7 @@ impl Task {
 
     /// Admits a request for `slots` to an exclusive connection, if that is possible now. See
     /// [`Backends::admit`] for `earlier`.
-    pub fn try_admit(
+    pub(crate) fn try_admit(
         &self,
         slots: &Rc<[SlotId]>,
         effect: Effect,
@@ -141,17 +141,21 @@ impl Task {
     }
 
     /// Returns the reply for a timeout or a conflict.
-    pub fn null_array(&self) -> Bytes {
+    pub(crate) fn null_array(&self) -> Bytes {
         Value::Array(None).to_bytes_as(self.lane.protocol)
     }
 
     /// Returns how long a request waits for a master.
-    pub fn hold(&self) -> Duration {
+    pub(crate) fn hold(&self) -> Duration {
         self.router.local.shared.hold.duration().max(HOLD_MIN)
     }
 
     /// Waits for [`Task::try_admit`], as long as a request on a shared connection would.
-    pub async fn admit(&self, slots: &Rc<[SlotId]>, effect: Effect) -> Result<Ticket, Failure> {
+    pub(crate) async fn admit(
+        &self,
+        slots: &Rc<[SlotId]>,
+        effect: Effect,
+    ) -> Result<Ticket, Failure> {
         let began = Instant::now();
         loop {
             if let Some(ticket) = self.try_admit(slots, effect, None)? {
@@ -174,7 +178,10 @@ impl Task {
     }
 
     /// Returns an exclusive connection to the master of `slots`, and a ticket for a `WATCH`.
-    pub async fn exclusive(&self, slots: &Rc<[SlotId]>) -> Result<(Exclusive, Ticket), Failure> {
+    pub(crate) async fn exclusive(
+        &self,
+        slots: &Rc<[SlotId]>,
+    ) -> Result<(Exclusive, Ticket), Failure> {
         let deadline = Instant::now() + self.hold();
         loop {
             let master = self.admit(slots, Effect::Inspect).await?.master();
@@ -208,14 +215,14 @@ impl Task {
     }
 
     /// Returns true if what `master` has in flight for `slots` is to be given up.
-    pub fn is_cut(&self, master: BackendId, slots: &[SlotId]) -> bool {
+    pub(crate) fn is_cut(&self, master: BackendId, slots: &[SlotId]) -> bool {
         let table = self.backends().table.borrow();
         let mut routes = slots.iter().map(|slot| table.route(*slot));
         routes.any(|route| route.hold == Hold::Cut || route.master != Some(master))
     }
 
     /// Runs an exchange with `master` until it ends, times out, or a change of route cuts it off.
-    pub async fn unless_cut<T>(
+    pub(crate) async fn unless_cut<T>(
         &self,
         master: BackendId,
         slots: &[SlotId],
@@ -237,7 +244,7 @@ impl Task {
 
     /// Runs an order on an exclusive connection, with the guarantees of [`Task::submit`] except for
     /// retries. After an error the connection is unusable.
-    pub async fn submit_on(
+    pub(crate) async fn submit_on(
         &self,
         connection: &mut Exclusive,
         ticket: Ticket,

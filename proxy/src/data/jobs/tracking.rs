@@ -62,7 +62,7 @@ struct Notices {
 }
 
 impl Cache {
-    pub fn new(task: &Task) -> Rc<Self> {
+    pub(crate) fn new(task: &Task) -> Rc<Self> {
         let cache = Rc::new(Self {
             caches: Caches::of_worker(task.backends()),
             session: task.session.clone(),
@@ -81,7 +81,7 @@ impl Cache {
 
     /// Sends the changes of all keys with one of the sorted `prefixes` from now on. Returns false
     /// if the worker has too many other sets of prefixes.
-    pub async fn broadcast(self: &Rc<Self>, prefixes: Rc<[Bytes]>) -> bool {
+    pub(crate) async fn broadcast(self: &Rc<Self>, prefixes: Rc<[Bytes]>) -> bool {
         let Some(feed) = Feed::get(&self.caches, prefixes) else {
             return false;
         };
@@ -97,22 +97,27 @@ impl Cache {
     }
 
     /// Sends later invalidations to another client, or to the tracking one.
-    pub fn redirect(&self, to: Option<Redirect>) {
+    pub(crate) fn redirect(&self, to: Option<Redirect>) {
         self.redirect.replace(to);
     }
 
     /// Returns the place of the client's next request.
-    pub fn next_place(&self) -> u64 {
+    pub(crate) fn next_place(&self) -> u64 {
         self.session.places().end
     }
 
     /// Returns true while the next request must wait. The session is woken afterwards.
-    pub fn is_arming(&self) -> bool {
+    pub(crate) fn is_arming(&self) -> bool {
         self.arming.get() > 0
     }
 
     /// Tracks the keys of a read whose reply is at `place`.
-    pub fn read<'a>(self: &Rc<Self>, db: u16, keys: impl Iterator<Item = &'a [u8]>, place: u64) {
+    pub(crate) fn read<'a>(
+        self: &Rc<Self>,
+        db: u16,
+        keys: impl Iterator<Item = &'a [u8]>,
+        place: u64,
+    ) {
         let mut new = BTreeMap::<BackendId, Vec<Bytes>>::new();
         let (feed, mut backlog) = (self.feed.borrow(), self.backlog.borrow_mut());
         for key in keys.map(Bytes::copy_from_slice) {
@@ -141,7 +146,7 @@ impl Cache {
 
     /// Invalidates the keys of the client's own write together with its reply at `place`, so that
     /// it reads its writes. The server's notice would come later.
-    pub fn write<'a>(&self, db: u16, keys: impl Iterator<Item = &'a [u8]>, place: u64) {
+    pub(crate) fn write<'a>(&self, db: u16, keys: impl Iterator<Item = &'a [u8]>, place: u64) {
         for key in keys.map(Bytes::copy_from_slice) {
             let master = self.master(db, &key);
             if master.is_none_or(|master| self.remove(&(master, key.clone()))) {
@@ -151,7 +156,7 @@ impl Cache {
     }
 
     /// Handles the flush of a database. Like Redis, it names no keys.
-    pub fn flush_tracked(&self) {
+    pub(crate) fn flush_tracked(&self) {
         if self.has_entries() {
             self.clear();
             self.flush();
@@ -159,12 +164,12 @@ impl Cache {
     }
 
     /// The commands that were read or written at [`QUEUED`] are answered at `place`.
-    pub fn end_transaction(&self, place: u64) {
+    pub(crate) fn end_transaction(&self, place: u64) {
         self.backlog.borrow_mut().end_transaction(place);
     }
 
     /// Sends the invalidations whose replies have been delivered.
-    pub fn deliver(&self) {
+    pub(crate) fn deliver(&self) {
         let mut backlog = self.backlog.borrow_mut();
         if backlog.is_empty() {
             return;
@@ -182,7 +187,7 @@ impl Cache {
 
     /// Invalidates everything. Some libraries ignore that, so the tracked keys are named first.
     /// They are named again later, because a library may not have stored its last replies yet.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let keys = Vec::from_iter(self.entries.take().into_keys().map(|it| it.1));
         self.with_untracked(|it| keys.iter().for_each(|key| it.insert(None, key.clone())));
         self.invalidate(keys);

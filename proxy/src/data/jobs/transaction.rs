@@ -114,7 +114,7 @@ impl Replies<'_> {
 
 impl Transaction {
     /// Returns the reply to `EXEC`.
-    pub async fn run(mut self, task: Task, watch: Option<&Watch>) -> Answer {
+    pub(crate) async fn run(mut self, task: Task, watch: Option<&Watch>) -> Answer {
         for (db, pin) in &self.pins {
             task.rely_on(*db, *pin);
         }

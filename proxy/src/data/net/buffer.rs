@@ -11,7 +11,7 @@ const LARGE_BYTES_MIN: usize = 256 * 1024;
 
 /// Call this after a piece of `len` bytes has been split off the front. The rest is copied only if
 /// it is no longer than the piece, so the total cost stays linear.
-pub fn release(buf: &mut BytesMut, len: usize) {
+pub(crate) fn release(buf: &mut BytesMut, len: usize) {
     if len >= LARGE_BYTES_MIN && buf.len() <= len {
         *buf = BytesMut::from(&buf[..]);
     }

@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 use super::stream::Stream;
 
 /// From this size on, a piece is not copied.
-pub const SHARE_BYTES_MIN: usize = 4096;
+pub(crate) const SHARE_BYTES_MIN: usize = 4096;
 /// A gathering buffer that grew beyond this is not kept.
 const KEEP_BYTES_MAX: usize = 256 * 1024;
 /// A gathering buffer that an idle session's output keeps.

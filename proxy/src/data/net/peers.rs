@@ -51,7 +51,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    pub fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         Ok(Self {
             poller: Poller::new()?,
             all: RefCell::default(),
@@ -59,25 +59,25 @@ impl Peers {
     }
 
     /// Registers the socket of a peer.
-    pub fn add(&self, peer: Box<dyn Peer>) -> io::Result<PeerId> {
+    pub(crate) fn add(&self, peer: Box<dyn Peer>) -> io::Result<PeerId> {
         let mut all = self.all.borrow_mut();
         all.try_insert_with_key(|id| self.poller.add(peer.socket(), id).map(|()| Some(peer)))
     }
 
-    pub fn is_partly_answered(&self, id: PeerId) -> bool {
+    pub(crate) fn is_partly_answered(&self, id: PeerId) -> bool {
         matches!(self.all.borrow().get(id), Some(Some(peer)) if peer.is_partly_answered())
     }
 
     /// Returns true if the other side has closed, and all its input is read. A peer whose turn it
     /// is counts as open.
-    pub fn has_ended(&self, id: PeerId) -> bool {
+    pub(crate) fn has_ended(&self, id: PeerId) -> bool {
         let all = self.all.borrow();
         let socket = all.get(id).and_then(|it| Some(it.as_ref()?.socket()));
         socket.is_some_and(|it| it.has_ended() && !it.has_input())
     }
 
     /// Describes the clients. Call it between turns.
-    pub fn clients(&self) -> Vec<ClientInfo> {
+    pub(crate) fn clients(&self) -> Vec<ClientInfo> {
         let all = self.all.borrow();
         all.values()
             .flatten()
@@ -86,7 +86,7 @@ impl Peers {
     }
 
     /// Runs one turn of a peer, and removes the peer if it has ended.
-    pub fn run(&self, id: PeerId, ready: Ready) {
+    pub(crate) fn run(&self, id: PeerId, ready: Ready) {
         let peer = self.all.borrow_mut().get_mut(id).and_then(Option::take);
         let Some(mut peer) = peer else {
             return;
@@ -101,7 +101,7 @@ impl Peers {
     }
 
     /// Closes all sockets.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.all.borrow_mut().clear();
     }
 }

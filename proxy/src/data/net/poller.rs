@@ -21,7 +21,7 @@ new_key_type! {
 
 /// The readiness of a socket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ready {
+pub(crate) struct Ready {
     /// A read will not block; it may return the end of the stream.
     pub readable: bool,
     /// There is room to write.
@@ -32,14 +32,14 @@ pub struct Ready {
 
 /// The sockets of one worker.
 #[derive(Debug)]
-pub struct Poller(OwnedFd);
+pub(crate) struct Poller(OwnedFd);
 
 impl Poller {
     /// A poller without sockets.
     ///
     /// # Errors
     /// The process has no file descriptor left.
-    pub fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         Ok(Self(epoll::create(CreateFlags::CLOEXEC)?))
     }
 
@@ -47,7 +47,7 @@ impl Poller {
     ///
     /// # Errors
     /// The process has no file descriptor left.
-    pub fn handle(&self) -> io::Result<OwnedFd> {
+    pub(crate) fn handle(&self) -> io::Result<OwnedFd> {
         self.0.try_clone()
     }
 
@@ -55,14 +55,14 @@ impl Poller {
     ///
     /// # Errors
     /// The kernel's limit of watched sockets is reached.
-    pub fn add(&self, socket: impl AsFd, id: PeerId) -> io::Result<()> {
+    pub(crate) fn add(&self, socket: impl AsFd, id: PeerId) -> io::Result<()> {
         let flags = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::ET;
         let data = EventData::new_u64(id.data().as_ffi());
         Ok(epoll::add(&self.0, socket, data, flags)?)
     }
 
     /// Deregisters a socket that stays open elsewhere.
-    pub fn remove(&self, socket: impl AsFd) {
+    pub(crate) fn remove(&self, socket: impl AsFd) {
         let _ = epoll::delete(&self.0, socket);
     }
 
@@ -70,7 +70,7 @@ impl Poller {
     ///
     /// # Errors
     /// The epoll itself failed.
-    pub fn take(&self, events: &mut Vec<Event>) -> io::Result<()> {
+    pub(crate) fn take(&self, events: &mut Vec<Event>) -> io::Result<()> {
         events.clear();
         events.reserve(EVENTS_MAX);
         let now = Timespec {
@@ -83,7 +83,7 @@ impl Poller {
 }
 
 /// Returns the peer and the readiness of an event.
-pub fn read(event: &Event) -> (PeerId, Ready) {
+pub(crate) fn read(event: &Event) -> (PeerId, Ready) {
     let flags = event.flags;
     let ended = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
     let ready = Ready {

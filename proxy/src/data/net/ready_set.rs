@@ -9,7 +9,7 @@ use super::poller::PeerId;
 
 /// The sessions and links of one worker that want a turn.
 #[derive(Debug, Default)]
-pub struct ReadySet {
+pub(crate) struct ReadySet {
     sessions: RefCell<VecDeque<PeerId>>,
     links: RefCell<VecDeque<PeerId>>,
     /// The links that want a turn at a later time.
@@ -21,13 +21,13 @@ pub struct ReadySet {
 
 impl ReadySet {
     /// Schedules a session. Must not be called again before that turn.
-    pub fn session(&self, id: PeerId) {
+    pub(crate) fn session(&self, id: PeerId) {
         self.sessions.borrow_mut().push_back(id);
         self.tell();
     }
 
     /// Schedules a link. Must not be called again before that turn.
-    pub fn link(&self, id: PeerId) {
+    pub(crate) fn link(&self, id: PeerId) {
         self.links.borrow_mut().push_back(id);
         self.tell();
     }

@@ -49,7 +49,7 @@ impl fmt::Display for Bound {
 
 /// The parameters of the sockets to open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted<'a> {
+pub(crate) struct Wanted<'a> {
     /// `tcp`, `tcp4`, `tcp6`, `unix` or `unixpacket`.
     pub proto: &'a str,
     /// `host:port`, or a path.
@@ -79,10 +79,10 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     /// The purposes that have a setting.
-    pub const SERVED: [Self; 4] = [Self::Main, Self::Pinned, Self::Tls, Self::Sentinel];
+    pub(crate) const SERVED: [Self; 4] = [Self::Main, Self::Pinned, Self::Tls, Self::Sentinel];
 
     /// Returns false for the Sentinel port, which has its own thread.
-    pub const fn is_for_workers(self) -> bool {
+    pub(crate) const fn is_for_workers(self) -> bool {
         !matches!(self, Self::Sentinel)
     }
 }
@@ -139,7 +139,7 @@ impl Listener {
     ///
     /// # Errors
     /// It is of an unknown family.
-    pub fn bound(&self) -> io::Result<Bound> {
+    pub(crate) fn bound(&self) -> io::Result<Bound> {
         let addr = self.socket.local_addr()?;
         if let Some(addr) = addr.as_socket() {
             return Ok(Bound::Tcp(addr));
@@ -153,7 +153,7 @@ impl Listener {
     ///
     /// # Errors
     /// The socket cannot be asked.
-    pub fn has_packets(&self) -> io::Result<bool> {
+    pub(crate) fn has_packets(&self) -> io::Result<bool> {
         Ok(self.socket.r#type()? == Type::SEQPACKET)
     }
 
@@ -172,7 +172,7 @@ impl Listener {
     ///
     /// # Errors
     /// The address cannot be used any more.
-    pub fn sibling(&self) -> io::Result<Self> {
+    pub(crate) fn sibling(&self) -> io::Result<Self> {
         match self.bound()? {
             Bound::Tcp(addr) if self.socket.reuse_port()? => {
                 let mut sibling = Self::listen(tcp(addr, true, self.only_v6())?, BACKLOG)?;
@@ -197,7 +197,7 @@ impl Listener {
 ///
 /// # Errors
 /// The address does not resolve, is in use, or is not of this host.
-pub fn bind(wanted: Wanted<'_>) -> io::Result<Vec<Listener>> {
+pub(crate) fn bind(wanted: Wanted<'_>) -> io::Result<Vec<Listener>> {
     let Wanted { proto, address, .. } = wanted;
     let bound = match proto {
         "unix" => bind_path(wanted, Type::STREAM),
@@ -324,7 +324,7 @@ pub(super) fn canonical(mut addr: SocketAddr) -> SocketAddr {
 ///
 /// # Errors
 /// No process listens there, or its queue is full.
-pub async fn dial_path(path: &str) -> io::Result<tokio::net::TcpStream> {
+pub(crate) async fn dial_path(path: &str) -> io::Result<tokio::net::TcpStream> {
     let dialled = tokio::net::UnixStream::connect(path).await?.into_std()?;
     stream(OwnedFd::from(dialled))
 }
@@ -333,7 +333,7 @@ pub async fn dial_path(path: &str) -> io::Result<tokio::net::TcpStream> {
 ///
 /// # Errors
 /// The runtime cannot watch it.
-pub fn stream(fd: OwnedFd) -> io::Result<tokio::net::TcpStream> {
+pub(crate) fn stream(fd: OwnedFd) -> io::Result<tokio::net::TcpStream> {
     tokio::net::TcpStream::from_std(std::net::TcpStream::from(fd))
 }
 

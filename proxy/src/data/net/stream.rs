@@ -98,7 +98,7 @@ impl Stream {
     ///
     /// # Errors
     /// The socket failed.
-    pub fn write_vectored(&self, pieces: &[IoSlice<'_>]) -> io::Result<Option<usize>> {
+    pub(crate) fn write_vectored(&self, pieces: &[IoSlice<'_>]) -> io::Result<Option<usize>> {
         match &self.transport {
             Transport::Plain => taken(retry_on_intr(|| {
                 let mut none = SendAncillaryBuffer::default();
@@ -199,7 +199,7 @@ impl Stream {
     }
 
     /// Shuts down the writing side.
-    pub fn finish(&self) {
+    pub(crate) fn finish(&self) {
         self.close_tls();
         let _ = shutdown(&self.fd, Shutdown::Write);
     }

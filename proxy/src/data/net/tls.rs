@@ -46,7 +46,7 @@ enum Input {
 pub(crate) struct Socket<'a>(pub BorrowedFd<'a>);
 
 impl Tls {
-    pub const fn new(connection: Connection) -> Self {
+    pub(super) const fn new(connection: Connection) -> Self {
         Self {
             connection,
             has_buffered: true,
@@ -55,7 +55,7 @@ impl Tls {
     }
 
     /// Appends plaintext to `buf`. That can exceed its spare room by one record.
-    pub fn read(
+    pub(super) fn read(
         &mut self,
         socket: BorrowedFd<'_>,
         buf: &mut BytesMut,
@@ -85,7 +85,7 @@ impl Tls {
         }
     }
 
-    pub const fn may_have_more(&self) -> bool {
+    pub(crate) const fn may_have_more(&self) -> bool {
         self.has_buffered || self.has_filled
     }
 
@@ -131,7 +131,7 @@ impl Tls {
     }
 
     /// Encrypts up to 64 KiB, unless earlier ciphertext still waits for the socket.
-    pub fn write(
+    pub(super) fn write(
         &mut self,
         socket: BorrowedFd<'_>,
         pieces: &[IoSlice<'_>],
@@ -150,22 +150,22 @@ impl Tls {
     }
 
     /// Sends the ciphertext that waits. Returns true if the socket took all of it.
-    pub fn flush(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
+    pub(super) fn flush(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
         flush(&mut self.connection, socket)
     }
 
-    pub fn is_flushed(&self) -> bool {
+    pub(crate) fn is_flushed(&self) -> bool {
         !self.connection.wants_write()
     }
 
     /// Returns the bytes of ciphertext that wait.
-    pub fn unsent(&mut self) -> usize {
+    pub(crate) fn unsent(&mut self) -> usize {
         let state = self.connection.process_new_packets();
         state.map_or(0, |state| state.tls_bytes_to_write())
     }
 
     /// Sends close_notify, or the alert of an earlier error, if the socket has room.
-    pub fn close(&mut self, socket: BorrowedFd<'_>) {
+    pub(super) fn close(&mut self, socket: BorrowedFd<'_>) {
         self.connection.send_close_notify();
         let _ = self.flush(socket);
     }

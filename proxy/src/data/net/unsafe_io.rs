@@ -20,7 +20,7 @@ use tokio::io::unix::AsyncFd;
 ///
 /// # Errors
 /// The socket failed.
-pub fn read_spare(socket: impl AsFd, buf: &mut BytesMut) -> io::Result<Option<usize>> {
+pub(crate) fn read_spare(socket: impl AsFd, buf: &mut BytesMut) -> io::Result<Option<usize>> {
     let len = buf.len();
     let read = match recv(socket, buf.spare_capacity_mut(), RecvFlags::DONTWAIT) {
         Ok((_, read)) => read,
@@ -36,7 +36,7 @@ pub fn read_spare(socket: impl AsFd, buf: &mut BytesMut) -> io::Result<Option<us
 ///
 /// # Errors
 /// The socket does not support the query.
-pub fn unsent(socket: impl AsFd) -> io::Result<usize> {
+pub(crate) fn unsent(socket: impl AsFd) -> io::Result<usize> {
     const TIOCOUTQ: Opcode = 0x5411;
     // SAFETY: this call of Linux stores an int and reads nothing.
     let unsent = unsafe { ioctl(socket, Getter::<TIOCOUTQ, i32>::new()) }?;
@@ -80,7 +80,7 @@ fn tcp_info(socket: &impl AsRawFd) -> Option<libc::tcp_info> {
 ///
 /// # Errors
 /// The runtime cannot watch it.
-pub fn watch<T: AsRawFd + Into<OwnedFd>>(owner: T) -> io::Result<AsyncFd<T>> {
+pub(crate) fn watch<T: AsRawFd + Into<OwnedFd>>(owner: T) -> io::Result<AsyncFd<T>> {
     // SAFETY: the owner of a descriptor keeps it open and the same for as long as it lives.
     unsafe { AsyncFd::register_with_interest(owner, Interest::READABLE) }.map_err(Into::into)
 }

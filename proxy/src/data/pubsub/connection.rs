@@ -69,7 +69,7 @@ impl Reporter {
 }
 
 impl Connection {
-    pub fn start(
+    pub(super) fn start(
         address: Arc<str>,
         pause: Duration,
         settings: Arc<Settings>,
@@ -92,7 +92,7 @@ impl Connection {
     }
 
     /// Queues commands. The link limits their amount.
-    pub fn send(&self, commands: &[u8]) {
+    pub(super) fn send(&self, commands: &[u8]) {
         self.outbox.unsent.borrow_mut().extend_from_slice(commands);
         self.outbox.filled.notify_one();
     }

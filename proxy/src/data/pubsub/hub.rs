@@ -77,7 +77,7 @@ impl Drop for Hub {
 
 impl Hub {
     /// Runs the hub for as long as the worker lives.
-    pub async fn run(router: Rc<Router>) {
+    pub(crate) async fn run(router: Rc<Router>) {
         let (reports, mut events) = mpsc::channel(EVENTS_MAX);
         let shared = router.local.shared.clone();
         let mut hub = Self {

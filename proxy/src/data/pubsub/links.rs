@@ -164,7 +164,7 @@ pub(super) fn outage_limit(hold: u64) -> Duration {
 }
 
 impl Links {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             table: Arc::new(Table::offline()),
             all: BTreeMap::new(),
@@ -176,16 +176,16 @@ impl Links {
         }
     }
 
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.table.version
     }
 
-    pub fn poll_effect(&mut self) -> Option<Effect> {
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
     /// Follows another table.
-    pub fn set_table(&mut self, now: u64, table: Arc<Table>) {
+    pub(crate) fn set_table(&mut self, now: u64, table: Arc<Table>) {
         let mut wanted = masters(&table);
         let (mut replaced, mut changed) = (BTreeMap::new(), Vec::new());
         for (id, link) in &mut self.all {
@@ -260,7 +260,7 @@ impl Links {
     }
 
     /// Subscribes at the servers of a group that are up, since an election may promote them.
-    pub fn add_candidates(&mut self, now: u64, group: u32, addresses: &[String]) {
+    pub(crate) fn add_candidates(&mut self, now: u64, group: u32, addresses: &[String]) {
         for link in self.all.values_mut().filter(|it| it.share.group == group) {
             let is_down = !addresses.iter().any(|it| **it == *link.address);
             link.patience = if is_down {
@@ -345,7 +345,7 @@ impl Links {
     }
 
     /// Sends commands to all servers. Returns the number of the wait for their answers.
-    pub fn change(&mut self, now: u64, commands: &Commands, change: Change) -> u64 {
+    pub(crate) fn change(&mut self, now: u64, commands: &Commands, change: Change) -> u64 {
         self.counter += 1;
         let number = self.counter;
         let purpose = Purpose::Change(number, change);
@@ -370,7 +370,7 @@ impl Links {
     }
 
     /// Returns the number of a wait for the servers that are being subscribed at.
-    pub fn await_connects(&mut self, now: u64) -> u64 {
+    pub(crate) fn await_connects(&mut self, now: u64) -> u64 {
         self.counter += 1;
         self.connects.push(self.counter);
         self.settle(now);
@@ -378,7 +378,7 @@ impl Links {
     }
 
     /// Returns when [`Self::handle_timeout`] is due. `hold` is how long a failover may take.
-    pub fn poll_timeout(&self, hold: u64) -> Option<u64> {
+    pub(crate) fn poll_timeout(&self, hold: u64) -> Option<u64> {
         let deadlines = self.all.values().flat_map(|link| {
             let of_role = match link.role {
                 Role::Master => {
@@ -395,7 +395,7 @@ impl Links {
         deadlines.flatten().min()
     }
 
-    pub fn handle_timeout(&mut self, now: u64, hold: u64) {
+    pub(crate) fn handle_timeout(&mut self, now: u64, hold: u64) {
         let mut broken = Vec::new();
         for (id, link) in &mut self.all {
             let silence = now.saturating_sub(link.active_at);

@@ -124,7 +124,7 @@ impl ReplyHandler for Awaited {
 }
 
 impl Peers {
-    pub fn new(router: Rc<Router>) -> Self {
+    pub(super) fn new(router: Rc<Router>) -> Self {
         let id = format!("{:016x}", RandomState::new().hash_one(0));
         Self {
             router,
@@ -135,12 +135,12 @@ impl Peers {
         }
     }
 
-    pub fn channel(&self) -> &str {
+    pub(super) fn channel(&self) -> &str {
         &self.channel
     }
 
     /// Asks the other proxies, in a task of its own.
-    pub fn start(
+    pub(super) fn start(
         self: &Rc<Self>,
         question: Question,
         answers: oneshot::Sender<Result<Answers, Bytes>>,
@@ -205,7 +205,7 @@ impl Peers {
     }
 
     /// Handles a question or an answer. Returns false for a message to clients.
-    pub fn receive(&self, message: &Message) -> bool {
+    pub(super) fn receive(&self, message: &Message) -> bool {
         if message.topic.0 != Channels::Plain || !names::is_hidden(&message.channel) {
             return false;
         }

@@ -22,7 +22,7 @@ pub(crate) fn encode<A: AsRef<[u8]>>(args: &[A]) -> Bytes {
 
 /// A part of bytes that several requests share, at most 4 GiB from their start.
 #[derive(Clone, Debug)]
-pub struct Raw {
+pub(crate) struct Raw {
     whole: Rc<Bytes>,
     at: u32,
     len: u32,
@@ -48,7 +48,7 @@ impl Raw {
     }
 
     /// The same bytes for those that take [`Bytes`].
-    pub fn to_bytes(&self) -> Bytes {
+    pub(crate) fn to_bytes(&self) -> Bytes {
         let at = self.at as usize;
         self.whole.slice(at..at + self.len as usize)
     }

@@ -10,7 +10,7 @@ use super::Request;
 
 /// Requests, oldest first. An entry `T` may carry more than its request.
 #[derive(Debug)]
-pub struct WaitQueue<T = Request> {
+pub(crate) struct WaitQueue<T = Request> {
     entries: VecDeque<T>,
     bytes: usize,
 }
@@ -26,45 +26,45 @@ impl<T> Default for WaitQueue<T> {
 
 impl<T: AsRef<Request>> WaitQueue<T> {
     /// Returns the number of requests.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// Returns true if no request waits.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Returns the total size of the requests.
-    pub const fn bytes(&self) -> usize {
+    pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns the first request.
-    pub fn front(&self) -> Option<&Request> {
+    pub(crate) fn front(&self) -> Option<&Request> {
         self.entries.front().map(T::as_ref)
     }
 
     /// Iterates over the requests in order.
-    pub fn iter(&self) -> impl Iterator<Item = &Request> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Request> {
         self.entries.iter().map(T::as_ref)
     }
 
     /// Appends an entry.
     #[inline]
-    pub fn push(&mut self, entry: T) {
+    pub(crate) fn push(&mut self, entry: T) {
         self.bytes += entry.as_ref().raw.len();
         self.entries.push_back(entry);
     }
 
     /// Adds an entry that is older than all others.
-    pub fn push_front(&mut self, entry: T) {
+    pub(crate) fn push_front(&mut self, entry: T) {
         self.bytes += entry.as_ref().raw.len();
         self.entries.push_front(entry);
     }
 
     /// Adds an entry to a queue that is ordered by tickets, behind those with the same ticket.
-    pub fn insert(&mut self, entry: T) {
+    pub(crate) fn insert(&mut self, entry: T) {
         let request = entry.as_ref();
         self.bytes += request.raw.len();
         let is_earlier = |other: &T| other.as_ref().ticket <= request.ticket;
@@ -73,7 +73,7 @@ impl<T: AsRef<Request>> WaitQueue<T> {
     }
 
     /// Puts all of `older` in front, in its order.
-    pub fn prepend(&mut self, older: Self) {
+    pub(crate) fn prepend(&mut self, older: Self) {
         for entry in older.entries.into_iter().rev() {
             self.push_front(entry);
         }
@@ -81,7 +81,7 @@ impl<T: AsRef<Request>> WaitQueue<T> {
 
     /// Removes the first entry.
     #[inline]
-    pub fn pop(&mut self) -> Option<T> {
+    pub(crate) fn pop(&mut self) -> Option<T> {
         let entry = self.entries.pop_front()?;
         self.bytes -= entry.as_ref().raw.len();
         if self.entries.is_empty() {
@@ -92,7 +92,7 @@ impl<T: AsRef<Request>> WaitQueue<T> {
     }
 
     /// Removes the entries for which `test` holds, and returns them in order.
-    pub fn take_if(&mut self, test: impl Fn(&Request) -> bool) -> Vec<T> {
+    pub(crate) fn take_if(&mut self, test: impl Fn(&Request) -> bool) -> Vec<T> {
         if !self.iter().any(&test) {
             return Vec::new();
         }
@@ -108,19 +108,19 @@ impl<T: AsRef<Request>> WaitQueue<T> {
     }
 
     /// Removes the entries that have waited for more than `limit` microseconds at `now`.
-    pub fn take_expired(&mut self, now: u64, limit: u64) -> Vec<T> {
+    pub(crate) fn take_expired(&mut self, now: u64, limit: u64) -> Vec<T> {
         self.take_if(|request| now.saturating_sub(request.since) > limit)
     }
 
     /// Frees the memory beyond `kept` entries.
-    pub fn shrink_to(&mut self, kept: usize) {
+    pub(crate) fn shrink_to(&mut self, kept: usize) {
         self.entries.shrink_to(kept);
     }
 }
 
 impl WaitQueue {
     /// Restarts the hold of every request at `now`.
-    pub fn restart_holds(&mut self, now: u64) {
+    pub(crate) fn restart_holds(&mut self, now: u64) {
         for request in &mut self.entries {
             request.since = now;
         }

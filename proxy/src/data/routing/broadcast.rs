@@ -31,7 +31,7 @@ pub(crate) struct Recipients {
 
 impl Recipients {
     /// Admits a broadcast if every master that must run it has room.
-    pub fn admit(
+    pub(crate) fn admit(
         router: &Router,
         session: &Rc<Session>,
         head: Head,
@@ -54,7 +54,7 @@ impl Recipients {
     }
 
     /// Sends copies of an internal `request`. `text` is the script of a `LOAD`.
-    pub fn send(self, router: &Router, caller: Caller, request: &Request, text: Bytes) {
+    pub(crate) fn send(self, router: &Router, caller: Caller, request: &Request, text: Bytes) {
         let backends = &router.backends;
         if self.script == Script::Flush {
             backends.shared.scripts.clear();

@@ -26,7 +26,7 @@ use crate::route::{BackendId, Hold, Table};
 
 /// Where a request goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
+pub(crate) enum Target {
     /// To a backend.
     To(BackendId),
     /// Nowhere yet: its slot is held.
@@ -64,7 +64,7 @@ impl Rejection {
 
 /// The routing state of one worker.
 #[derive(Debug)]
-pub struct Router {
+pub(crate) struct Router {
     pub(crate) local: Rc<Local>,
     pub(crate) backends: Rc<Backends>,
     /// Requests for held slots.

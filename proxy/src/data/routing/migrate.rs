@@ -10,8 +10,8 @@
 //! finishes first, and its result is ignored if the new route contradicts it. Steps that only move
 //! keys may be sent twice; a wrapped write never is.
 
-pub mod answer;
-pub mod job;
-pub mod machine;
-pub mod queues;
-pub mod words;
+pub(crate) mod answer;
+pub(crate) mod job;
+pub(crate) mod machine;
+pub(crate) mod queues;
+pub(crate) mod words;

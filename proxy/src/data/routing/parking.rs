@@ -22,7 +22,7 @@ const OVERHEAD_BYTES: usize = 256;
 const SHARED_BYTES_MIN: usize = 64 * 1024;
 
 /// Returns the memory that a request of `len` bytes takes while it waits.
-pub const fn weight(len: usize) -> usize {
+pub(crate) const fn weight(len: usize) -> usize {
     len + OVERHEAD_BYTES
 }
 

@@ -75,7 +75,7 @@ impl Split {
     }
 
     /// Bytes of the replies that wait for those to other parts.
-    pub fn kept_bytes(&self) -> usize {
+    pub(crate) fn kept_bytes(&self) -> usize {
         self.kept_bytes
     }
 
@@ -100,7 +100,7 @@ impl Split {
     }
 
     /// Returns true if a part has no more keys than `most`.
-    pub fn is_few(&self, part: usize, most: usize) -> bool {
+    pub(crate) fn is_few(&self, part: usize, most: usize) -> bool {
         self.parts[part].keys.len() <= most
     }
 
@@ -167,7 +167,7 @@ impl Split {
     }
 
     /// Drops the stored replies, because the merged one is no longer needed.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         for reply in self.parts.iter_mut().flat_map(|part| &mut part.reply) {
             *reply = Bytes::new();
         }

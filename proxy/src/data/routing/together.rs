@@ -54,7 +54,7 @@ pub(super) fn must_follow(request: &Request) -> bool {
 
 impl Together {
     /// Admits the request if one server has all of its slots.
-    pub fn admit(
+    pub(crate) fn admit(
         router: &Router,
         session: &Rc<Session>,
         head: Head,
@@ -68,7 +68,7 @@ impl Together {
     }
 
     /// Returns the origin of the request.
-    pub fn origin(router: Rc<Router>, caller: Caller, slots: Vec<SlotId>) -> Origin {
+    pub(crate) fn origin(router: Rc<Router>, caller: Caller, slots: Vec<SlotId>) -> Origin {
         Origin::Composite(
             Rc::new(Self {
                 router,

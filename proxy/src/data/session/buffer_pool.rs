@@ -24,7 +24,7 @@ const READ_KEPT_MAX: usize = 256 * 1024;
 
 /// What a session has in progress.
 #[derive(Debug, Default)]
-pub struct Busy {
+pub(crate) struct Busy {
     /// Requests that wait for replies.
     pub ring: Ring,
     /// Replies on their way out.
@@ -42,14 +42,14 @@ pub struct Busy {
 impl Busy {
     /// Returns the bytes of replies that have not been sent, including those that wait for earlier
     /// ones.
-    pub fn reply_bytes(&self) -> usize {
+    pub(crate) fn reply_bytes(&self) -> usize {
         self.ring.done_bytes() + self.part_bytes + self.out.len()
     }
 }
 
 /// Where the bytes of requests arrive.
 #[derive(Debug)]
-pub struct Intake {
+pub(crate) struct Intake {
     /// Bytes that have been read but not consumed.
     pub buf: BytesMut,
     /// The scanner of the first request in the buffer.
@@ -58,7 +58,7 @@ pub struct Intake {
 
 /// The unused buffers of one worker.
 #[derive(Debug, Default)]
-pub struct BufferPool {
+pub(crate) struct BufferPool {
     #[expect(
         clippy::vec_box,
         reason = "sessions hold them boxed, so that idle ones are small"
@@ -69,7 +69,7 @@ pub struct BufferPool {
 
 impl BufferPool {
     /// Room for requests and replies, whose next request has the number `next`.
-    pub fn lend(&self, next: u64) -> Box<Busy> {
+    pub(crate) fn lend(&self, next: u64) -> Box<Busy> {
         let mut busy = self.busy.borrow_mut().pop().unwrap_or_default();
         busy.ring.start_at(next);
         busy.read_to = next;
@@ -78,7 +78,7 @@ impl BufferPool {
     }
 
     /// Takes back empty buffers.
-    pub fn take_back(&self, mut busy: Box<Busy>) {
+    pub(crate) fn take_back(&self, mut busy: Box<Busy>) {
         // A job can end while a reply that it no longer needs is waiting for replicas.
         busy.part_bytes = 0;
         let mut kept = self.busy.borrow_mut();
@@ -90,7 +90,7 @@ impl BufferPool {
     }
 
     /// A place to read requests into.
-    pub fn lend_intake(&self) -> Intake {
+    pub(crate) fn lend_intake(&self) -> Intake {
         let kept = self.intake.borrow_mut().take();
         let mut intake = kept.unwrap_or_else(|| Intake {
             buf: BytesMut::new(),
@@ -103,7 +103,7 @@ impl BufferPool {
     }
 
     /// Takes back an intake whose buffer is empty and whose scanner has been reset.
-    pub fn take_back_intake(&self, intake: Intake) {
+    pub(crate) fn take_back_intake(&self, intake: Intake) {
         if intake.buf.capacity() <= READ_KEPT_MAX {
             *self.intake.borrow_mut() = Some(intake);
         }

@@ -11,7 +11,7 @@ const MUCH_BYTES: usize = 64 * 1024;
 
 impl Session {
     /// Ends the session once it has answered what it has read.
-    pub fn leave(&self) {
+    pub(crate) fn leave(&self) {
         if !self.leaving.replace(true) {
             self.wake_job();
             self.wake();
@@ -30,7 +30,7 @@ impl Session {
     }
 
     /// Returns true if its client has more in progress than it needs to make progress.
-    pub fn waits_for_much(&self) -> bool {
+    pub(crate) fn waits_for_much(&self) -> bool {
         let state = self.state.borrow();
         state
             .busy
@@ -40,7 +40,7 @@ impl Session {
 
     /// Returns true if it has more requests in progress, or more unread replies, than a client
     /// needs to make progress.
-    pub fn keeps_much(&self) -> bool {
+    pub(crate) fn keeps_much(&self) -> bool {
         let state = self.state.borrow();
         state.busy.as_ref().is_some_and(|busy| {
             let bytes = busy.ring.bytes() + busy.reply_bytes();
@@ -49,7 +49,7 @@ impl Session {
     }
 
     /// Updates the size of the stored replies to split commands from `before` to `after`.
-    pub fn count_parts(&self, before: usize, after: usize) {
+    pub(crate) fn count_parts(&self, before: usize, after: usize) {
         let mut state = self.state.borrow_mut();
         let Some(busy) = &mut state.busy else {
             return;
@@ -67,7 +67,7 @@ impl Session {
     }
 
     /// Bytes of requests in progress and of replies that have not left.
-    pub fn buffered(&self) -> usize {
+    pub(crate) fn buffered(&self) -> usize {
         let state = self.state.borrow();
         let busy = state.busy.as_ref();
         busy.map_or(0, |busy| busy.ring.bytes() + busy.reply_bytes())

@@ -31,7 +31,7 @@ impl Session {
 
     /// Sends a message that answers no request. It follows the replies that are complete, and
     /// overtakes the others. A client that leaves too much unread is disconnected.
-    pub fn push(&self, message: &Bytes) {
+    pub(crate) fn push(&self, message: &Bytes) {
         let mut state = self.state.borrow_mut();
         if state.last || self.closed.get() || self.killed.get() {
             return;

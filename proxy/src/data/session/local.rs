@@ -24,7 +24,7 @@ use crate::settings::Settings;
 
 /// The state of one worker. It needs no locks, because it never leaves the thread.
 #[derive(Debug)]
-pub struct Local {
+pub(crate) struct Local {
     /// Settings of the process.
     pub settings: Arc<Settings>,
     /// What the worker shares with the rest of the process.
@@ -86,14 +86,14 @@ impl Local {
     }
 
     /// Records that a request is in progress, so that deadlines are checked often again.
-    pub fn mark_busy(&self) {
+    pub(crate) fn mark_busy(&self) {
         if self.is_idle.replace(false) {
             self.became_busy.notify_one();
         }
     }
 
     /// Reads the clock; once for each wake-up of a task.
-    pub fn tick(&self) {
+    pub(crate) fn tick(&self) {
         let now = self.origin.elapsed().as_micros() as u64;
         let before = self.now.replace(now);
         let gap = now.saturating_sub(before);
@@ -107,7 +107,7 @@ impl Local {
     }
 
     /// Returns the microseconds since the process started, as of the last [`Local::tick`].
-    pub fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.now.get()
     }
 
@@ -122,23 +122,23 @@ impl Local {
     }
 
     /// Returns the number for a new request.
-    pub fn next_ticket(&self) -> u64 {
+    pub(crate) fn next_ticket(&self) -> u64 {
         self.tickets.set(self.tickets.get() + 1);
         self.tickets.get()
     }
 
     /// Returns the number of the latest request.
-    pub fn last_ticket(&self) -> u64 {
+    pub(crate) fn last_ticket(&self) -> u64 {
         self.tickets.get()
     }
 
     /// Returns the counters of the worker.
-    pub fn counters(&self) -> &Counters {
+    pub(crate) fn counters(&self) -> &Counters {
         &self.port.counters
     }
 
     /// Returns true if a request that took `micros` belongs in the slow log.
-    pub fn is_slow(&self, micros: u64) -> bool {
+    pub(crate) fn is_slow(&self, micros: u64) -> bool {
         micros >= self.slow_after
     }
 
@@ -151,7 +151,7 @@ impl Local {
     }
 
     /// Returns the slow log of the worker.
-    pub fn slow(&self) -> &SlowLog {
+    pub(crate) fn slow(&self) -> &SlowLog {
         &self.port.slow
     }
 }

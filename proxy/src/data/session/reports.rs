@@ -8,7 +8,7 @@ use crate::data::stats::slow::{Sample, SlowRequest};
 impl Session {
     /// Adds a request to the slow log if it took long enough. If its place in the ring was gone,
     /// the time since it began to wait is used.
-    pub fn note_time(&self, took: Option<u64>, since: u64, raw: &[u8], backend: &str) {
+    pub(crate) fn note_time(&self, took: Option<u64>, since: u64, raw: &[u8], backend: &str) {
         let micros = took.unwrap_or_else(|| self.local.now().saturating_sub(since));
         if self.local.is_slow(micros) {
             self.note_slow(micros, raw, backend);

@@ -113,7 +113,7 @@ impl Ring {
     }
 
     /// How many places were taken from `number` on.
-    pub fn since(&self, number: u64) -> usize {
+    pub(crate) fn since(&self, number: u64) -> usize {
         (self.head - number) as usize + self.places.len()
     }
 
@@ -153,13 +153,13 @@ impl Ring {
     }
 
     /// Returns the metadata of a place while its request waits.
-    pub fn meta(&self, number: u64) -> Option<Meta> {
+    pub(crate) fn meta(&self, number: u64) -> Option<Meta> {
         let index = usize::try_from(number.checked_sub(self.head)?).ok()?;
         Some(self.places.get(index)?.meta)
     }
 
     /// Sets the time from which the latency of the oldest request counts.
-    pub fn restart_clock(&mut self, now: u64) {
+    pub(crate) fn restart_clock(&mut self, now: u64) {
         if let Some(place) = self.places.front_mut() {
             place.meta.born = now;
         }
@@ -204,7 +204,7 @@ impl Ring {
     }
 
     /// The bytes of the replies that wait for others before them.
-    pub fn done_bytes(&self) -> usize {
+    pub(crate) fn done_bytes(&self) -> usize {
         self.done_bytes
     }
 }

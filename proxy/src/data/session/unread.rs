@@ -17,7 +17,7 @@ pub(in crate::data) const PAUSE: Duration = Duration::from_millis(100);
 
 /// Whether a session's client is reading its replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reader {
+pub(crate) enum Reader {
     /// It is assumed to be reading.
     #[default]
     Reads,

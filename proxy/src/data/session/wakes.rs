@@ -7,7 +7,7 @@ use super::Session;
 
 impl Session {
     /// Schedules the session: replies are there, room has come, or the worker stops.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         if let Some(id) = self.peer_id.get()
             && !self.woken.replace(true)
         {

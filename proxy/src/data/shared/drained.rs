@@ -17,7 +17,7 @@ pub struct Drained {
 impl Drained {
     /// Publishes which of the slots that table `version` holds are busy. Returns true if that
     /// changed.
-    pub fn report(&self, version: u64, busy: &SlotSet) -> bool {
+    pub(crate) fn report(&self, version: u64, busy: &SlotSet) -> bool {
         let mut news = self.version.load(Ordering::Relaxed) != version;
         for (known, word) in self.busy.iter().zip(busy.0) {
             news |= known.swap(word, Ordering::Relaxed) != word;
@@ -27,7 +27,7 @@ impl Drained {
     }
 
     /// Returns true if nothing of `slots` is in flight, held since the table of `version`.
-    pub fn is_drained(&self, version: u64, slots: &SlotSet) -> bool {
+    pub(crate) fn is_drained(&self, version: u64, slots: &SlotSet) -> bool {
         self.version.load(Ordering::Acquire) >= version && {
             let word = |word: &AtomicU64| word.load(Ordering::Relaxed);
             !slots.overlaps(&SlotSet(self.busy.each_ref().map(word)))

@@ -21,9 +21,9 @@ use std::time::Duration;
 
 /// The gap between two readings of a worker's clock that counts as a stall. An idle worker wakes up
 /// once a second; a dashboard counts a proxy as stopped after 3 s without an answer.
-pub const STALL_MIN: Duration = Duration::from_millis(2500);
+pub(crate) const STALL_MIN: Duration = Duration::from_millis(2500);
 /// With a shorter `ha_hold` there is no fence: the dashboard's confirmation would come too late.
-pub const HOLD_MIN: Duration = Duration::from_secs(2);
+pub(crate) const HOLD_MIN: Duration = Duration::from_secs(2);
 
 /// The fence of a process.
 #[derive(Debug, Default)]
@@ -38,27 +38,27 @@ pub struct Fence {
 
 impl Fence {
     /// Returns how often a worker has stalled.
-    pub fn stalls(&self) -> u64 {
+    pub(crate) fn stalls(&self) -> u64 {
         self.stalls.load(Ordering::Acquire)
     }
 
     /// Returns how often a worker's fence was raised.
-    pub fn raised(&self) -> u64 {
+    pub(crate) fn raised(&self) -> u64 {
         self.raised.load(Ordering::Relaxed)
     }
 
     /// Returns how often a worker's fence expired without a dashboard's confirmation.
-    pub fn expired(&self) -> u64 {
+    pub(crate) fn expired(&self) -> u64 {
         self.expired.load(Ordering::Relaxed)
     }
 
     /// Returns the total time for which workers were fenced. A period is added when it ends.
-    pub fn held(&self) -> Duration {
+    pub(crate) fn held(&self) -> Duration {
         Duration::from_micros(self.held_micros.load(Ordering::Relaxed))
     }
 
     /// Records that a dashboard, knowing of this many stalls, has confirmed the routes.
-    pub fn lift(&self, stalls: u64) {
+    pub(crate) fn lift(&self, stalls: u64) {
         if !self.armed.swap(true, Ordering::AcqRel) {
             tracing::info!("stall fence enabled by a dashboard");
         }
@@ -72,7 +72,7 @@ impl Fence {
 
 /// The fence of one worker.
 #[derive(Debug, Default)]
-pub struct WorkerFence {
+pub(crate) struct WorkerFence {
     up: Cell<bool>,
     /// The number of the stall, and the time in microseconds at which the fence expires.
     stall: Cell<(u64, u64)>,
@@ -82,13 +82,13 @@ pub struct WorkerFence {
 
 impl WorkerFence {
     /// Returns true if nothing may be sent.
-    pub fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         self.up.get()
     }
 
     /// Handles a stall of the worker that ended at `now`.
     #[cold]
-    pub fn raise(&self, fence: &Fence, gap: u64, now: u64, hold: Duration) {
+    pub(crate) fn raise(&self, fence: &Fence, gap: u64, now: u64, hold: Duration) {
         let stall = fence.stalls.fetch_add(1, Ordering::AcqRel) + 1;
         let fences = fence.armed.load(Ordering::Acquire) && hold >= HOLD_MIN;
         let paused_ms = gap / 1000;
@@ -110,7 +110,7 @@ impl WorkerFence {
 
     /// Lowers the fence if it is due. Returns the number of the stall, and whether a dashboard
     /// confirmed the routes.
-    pub fn fall(&self, fence: &Fence, now: u64) -> Option<(u64, bool)> {
+    pub(crate) fn fall(&self, fence: &Fence, now: u64) -> Option<(u64, bool)> {
         let (stall, until) = self.stall.get();
         let lifted = fence.is_lifted(stall);
         if !lifted && now < until {

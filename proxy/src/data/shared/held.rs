@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The bytes of one worker, and of all.
 #[derive(Debug, Default)]
-pub struct HoldBudget {
+pub(crate) struct HoldBudget {
     all: Arc<AtomicUsize>,
     own: Cell<usize>,
 }
 
 impl HoldBudget {
     /// Creates the budget of one worker.
-    pub fn new(all: Arc<AtomicUsize>) -> Self {
+    pub(crate) fn new(all: Arc<AtomicUsize>) -> Self {
         Self {
             all,
             own: Cell::new(0),
@@ -25,13 +25,13 @@ impl HoldBudget {
     }
 
     /// Adds the bytes of one waiting request.
-    pub fn add(&self, bytes: usize) {
+    pub(crate) fn add(&self, bytes: usize) {
         self.all.fetch_add(bytes, Ordering::Relaxed);
         self.own.set(self.own.get() + bytes);
     }
 
     /// Corrects the bytes of this worker.
-    pub fn set(&self, bytes: usize) {
+    pub(crate) fn set(&self, bytes: usize) {
         let before = self.own.replace(bytes);
         self.all.fetch_add(bytes, Ordering::Relaxed);
         self.all.fetch_sub(before, Ordering::Relaxed);
@@ -51,7 +51,7 @@ impl HoldBudget {
     }
 
     /// Returns true if no more may wait; 0 is no limit.
-    pub fn is_full(&self, limit: usize) -> bool {
+    pub(crate) fn is_full(&self, limit: usize) -> bool {
         limit > 0 && self.all.load(Ordering::Relaxed) >= limit
     }
 }

@@ -36,7 +36,7 @@ pub(crate) struct Ranking {
 
 impl Holders {
     /// Returns a new holder without bytes.
-    pub fn create(&self, session: Option<u64>) -> Holder {
+    pub(crate) fn create(&self, session: Option<u64>) -> Holder {
         Holder {
             bytes: 0,
             number: self.next_number.fetch_add(1, Ordering::Relaxed),
@@ -45,14 +45,14 @@ impl Holders {
         }
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Ranking> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Ranking> {
         self.ranking.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Ranking {
     /// Records a change of one holder, and returns the new total.
-    pub fn replace(&mut self, before: Holder, after: Holder) -> usize {
+    pub(crate) fn replace(&mut self, before: Holder, after: Holder) -> usize {
         self.by_size.remove(&before);
         if after.bytes > 0 {
             self.by_size.insert(after);
@@ -64,12 +64,12 @@ impl Ranking {
         self.total
     }
 
-    pub const fn total(&self) -> usize {
+    pub(crate) const fn total(&self) -> usize {
         self.total
     }
 
     /// Iterates over the largest holders, without which the rest would have at most `max` bytes.
-    pub fn largest(&self, max: usize) -> impl Iterator<Item = Holder> {
+    pub(crate) fn largest(&self, max: usize) -> impl Iterator<Item = Holder> {
         let mut rest = self.total;
         self.by_size.iter().rev().copied().take_while(move |it| {
             rest -= it.bytes;
@@ -78,7 +78,7 @@ impl Ranking {
     }
 
     /// Marks the evictable ones among the largest holders. Returns true if one was not marked yet.
-    pub fn evict_largest(&mut self, max: usize) -> bool {
+    pub(crate) fn evict_largest(&mut self, max: usize) -> bool {
         let evictable = self.largest(max).filter(|it| it.is_evictable);
         let sessions: Vec<u64> = evictable.filter_map(|it| it.session).collect();
         let before = self.evicted.len();
@@ -86,7 +86,7 @@ impl Ranking {
         self.evicted.len() > before
     }
 
-    pub fn is_evicted(&self, holder: Holder) -> bool {
+    pub(crate) fn is_evicted(&self, holder: Holder) -> bool {
         holder.session.is_some_and(|it| self.evicted.contains(&it))
     }
 }
@@ -101,7 +101,7 @@ impl Shared {
     }
 
     /// Returns true if the sessions together keep more than `session_max_buffered`.
-    pub fn is_memory_full(&self) -> bool {
+    pub(crate) fn is_memory_full(&self) -> bool {
         self.buffered.load(Ordering::Relaxed) > self.buffered_max()
     }
 

@@ -92,7 +92,7 @@ impl<T> Default for Queue<T> {
 
 impl<T> Queue<T> {
     /// Returns the receiving end, to the first caller.
-    pub fn take_receiver(&self) -> Option<mpsc::Receiver<T>> {
+    pub(crate) fn take_receiver(&self) -> Option<mpsc::Receiver<T>> {
         let receiver = self.receiver.lock();
         receiver.unwrap_or_else(PoisonError::into_inner).take()
     }

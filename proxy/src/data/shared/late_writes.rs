@@ -38,12 +38,12 @@ pub(crate) struct LateWrites {
 impl LateWrites {
     /// Returns false if no link has to ask for its [`Self::limit`].
     #[inline]
-    pub fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         self.has_any.load(Ordering::Relaxed)
     }
 
     /// Records when the oldest such write of a link has arrived.
-    pub fn report(&self, path: Path, oldest: Option<u64>, now: u64) {
+    pub(crate) fn report(&self, path: Path, oldest: Option<u64>, now: u64) {
         let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
         reports.retain(|other, report| *other != path && now < report.at + REPORT_LASTS);
         reports.extend(oldest.map(|oldest| (path, Report { oldest, at: now })));
@@ -51,7 +51,7 @@ impl LateWrites {
     }
 
     /// Returns the latest arrival of a write that a link may send now.
-    pub fn limit(&self, path: &Path) -> Option<u64> {
+    pub(crate) fn limit(&self, path: &Path) -> Option<u64> {
         let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
         let is_rival = |other: &Path| {
             other.link != path.link && other.db == path.db && other.server == path.server

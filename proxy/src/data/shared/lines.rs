@@ -115,7 +115,7 @@ impl Lines {
     }
 
     /// Adds a client to the end of a line for each key. Without `rivals` it competes with none.
-    pub fn join(&self, db: u16, keys: &[Bytes], rivals: Option<Bytes>) -> Place {
+    pub(crate) fn join(&self, db: u16, keys: &[Bytes], rivals: Option<Bytes>) -> Place {
         let (signal, mut state) = (Arc::<Notify>::default(), self.state());
         state.last_ticket += 1;
         let ticket = state.last_ticket;
@@ -136,7 +136,7 @@ impl Lines {
     }
 
     /// Remembers the plea of another proxy, unless one with more losses is pending.
-    pub fn remember(&self, plea: Plea) {
+    pub(crate) fn remember(&self, plea: Plea) {
         let pleas = &mut self.state().pleas;
         if pleas.len() >= PLEAS_MAX {
             pleas.clear();
@@ -159,14 +159,14 @@ pub(crate) struct Place {
 
 impl Place {
     /// Returns its turn for each key.
-    pub fn turns(&self) -> Vec<Turn> {
+    pub(crate) fn turns(&self) -> Vec<Turn> {
         let state = self.lines.state();
         let turn = |name| state.lines[name].turn(self.ticket);
         self.names.iter().map(turn).collect()
     }
 
     /// Records that the keys that it may take from are empty, so that all their clients wait.
-    pub fn note_empty(&self) {
+    pub(crate) fn note_empty(&self) {
         self.each_line(|line, turn| {
             if turn != Turn::Behind {
                 (line.waiting_to, line.ready_at) = (u64::MAX, None);
@@ -175,7 +175,7 @@ impl Place {
     }
 
     /// Records that its key with this number seems to have an element.
-    pub fn note_ready(&self, key: usize) {
+    pub(crate) fn note_ready(&self, key: usize) {
         let state = &mut *self.lines.state();
         if let Some(line) = state.lines.get_mut(&self.names[key]) {
             state.last_ticket += 1;
@@ -185,7 +185,7 @@ impl Place {
 
     /// Returns the numbers of its keys, first those that have got elements, in that order. One
     /// Redis serves a waiting client in this order too.
-    pub fn by_readiness(&self) -> Vec<usize> {
+    pub(crate) fn by_readiness(&self) -> Vec<usize> {
         let state = self.lines.state();
         let mut keys: Vec<usize> = (0..self.names.len()).collect();
         keys.sort_by_cached_key(|key| state.lines[&self.names[*key]].ready_at.unwrap_or(u64::MAX));
@@ -193,7 +193,7 @@ impl Place {
     }
 
     /// Lets the clients behind it try its key with this number, until one finds that empty.
-    pub fn let_pass(&self, key: usize) {
+    pub(crate) fn let_pass(&self, key: usize) {
         let mut state = self.lines.state();
         let line = state.lines.get_mut(&self.names[key]);
         if let Some(line) = line.filter(|line| line.first() == self.ticket) {
@@ -204,7 +204,7 @@ impl Place {
     }
 
     /// Records that it has got an element, so that more may follow for the clients that join next.
-    pub fn note_served(&self) {
+    pub(crate) fn note_served(&self) {
         self.each_line(|line, turn| {
             if let (Turn::First, Some(last)) = (turn, line.clients.keys().next_back()) {
                 line.waiting_to = line.waiting_to.min(*last);
@@ -223,7 +223,7 @@ impl Place {
     }
 
     /// Returns the plea for its key with this number.
-    pub fn plea(&self, key: usize, losses: u32, needs: Duration) -> Plea {
+    pub(crate) fn plea(&self, key: usize, losses: u32, needs: Duration) -> Plea {
         Plea {
             digest: self.names[key].digest(),
             losses,
@@ -233,7 +233,7 @@ impl Place {
 
     /// Returns for how long it leaves the key with this number to another proxy, whose client has
     /// lost more often.
-    pub fn take_plea(&self, key: usize, losses: u32) -> Option<Duration> {
+    pub(crate) fn take_plea(&self, key: usize, losses: u32) -> Option<Duration> {
         let plea = self.lines.state().pleas.remove(&self.names[key].digest())?;
         (plea.losses > losses).then(|| Duration::from_micros(plea.micros.into()).min(YIELD_MAX))
     }

@@ -51,11 +51,11 @@ pub(crate) struct Pause {
 
 impl Pause {
     #[inline]
-    pub fn may_last(&self) -> bool {
+    pub(crate) fn may_last(&self) -> bool {
         self.may_last.load(Ordering::Relaxed)
     }
 
-    pub fn apply(&self, order: PauseOrder) {
+    pub(crate) fn apply(&self, order: PauseOrder) {
         let after = |millis| Some(Instant::now() + Duration::from_millis(millis).min(PAUSE_MAX));
         self.ends.send_modify(|ends| {
             match order {
@@ -71,7 +71,7 @@ impl Pause {
     }
 
     /// Pauses writes for a cut. It replaces an earlier such pause.
-    pub fn begin_cut(&self, id: u64, end: Instant) {
+    pub(crate) fn begin_cut(&self, id: u64, end: Instant) {
         self.ends.send_modify(|ends| {
             ends.cut = Some((id, end));
             self.may_last.store(true, Ordering::Relaxed);
@@ -79,7 +79,7 @@ impl Pause {
     }
 
     /// Ends the pause for the cut with this name, or for any. Returns true if it has lasted.
-    pub fn end_cut(&self, id: Option<u64>) -> bool {
+    pub(crate) fn end_cut(&self, id: Option<u64>) -> bool {
         let mut ended = None;
         self.ends.send_if_modified(|ends| {
             ended = ends.cut.take_if(|it| id.is_none_or(|id| id == it.0));
@@ -89,7 +89,7 @@ impl Pause {
     }
 
     /// Returns how much longer a request must wait.
-    pub fn left(&self, may_write: bool) -> Option<Duration> {
+    pub(crate) fn left(&self, may_write: bool) -> Option<Duration> {
         let ends = self.ends.borrow();
         if ends.of(true).is_none() {
             self.may_last.store(false, Ordering::Relaxed);
@@ -99,7 +99,7 @@ impl Pause {
     }
 
     /// Waits until a request may run.
-    pub async fn over(&self, may_write: bool) {
+    pub(crate) async fn over(&self, may_write: bool) {
         let mut ends = self.ends.subscribe();
         loop {
             let Some(end) = ends.borrow_and_update().of(may_write) else {

@@ -141,7 +141,7 @@ pub(crate) struct Answers {
 
 /// The figures of pub/sub in one proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
+pub(crate) struct Totals {
     /// Clients with a subscription.
     pub clients: usize,
     /// Channels with a subscriber.
@@ -162,7 +162,7 @@ pub struct Totals {
 pub(crate) struct Counts(pub [HashMap<Bytes, usize>; 3]);
 
 impl Counts {
-    pub fn of(&self, kind: Channels, name: &[u8]) -> Option<usize> {
+    pub(crate) fn of(&self, kind: Channels, name: &[u8]) -> Option<usize> {
         self.0[kind as usize].get(name).copied()
     }
 
@@ -184,12 +184,12 @@ impl Counts {
 pub(crate) struct Tally([Cell<usize>; 3]);
 
 impl Tally {
-    pub fn of(&self, kind: Channels) -> usize {
+    pub(crate) fn of(&self, kind: Channels) -> usize {
         self.0[kind as usize].get()
     }
 
     /// Returns the count in a confirmation: channels and patterns are counted together.
-    pub fn confirmed(&self, kind: Channels) -> usize {
+    pub(crate) fn confirmed(&self, kind: Channels) -> usize {
         match kind {
             Channels::Shard => self.of(kind),
             Channels::Plain | Channels::Pattern => {
@@ -198,15 +198,15 @@ impl Tally {
         }
     }
 
-    pub fn add(&self, kind: Channels, count: isize) {
+    pub(crate) fn add(&self, kind: Channels, count: isize) {
         self.0[kind as usize].update(|it| it.saturating_add_signed(count));
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.iter().all(|count| count.get() == 0)
     }
 
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.0.iter().for_each(|count| count.set(0));
     }
 }
@@ -233,7 +233,7 @@ fn cost(topics: &[Topic]) -> usize {
 
 impl PubSub {
     /// Returns the current figures.
-    pub fn totals(&self) -> Totals {
+    pub(crate) fn totals(&self) -> Totals {
         let [channels, patterns, shard_channels] = self.counts().0.each_ref().map(HashMap::len);
         Totals {
             clients: self.clients.load(Ordering::Relaxed),

@@ -43,7 +43,7 @@ fn size(request: &MonitoredRequest) -> usize {
 
 impl Recording {
     /// `first` should be random, so that the cursor of another process is recognized.
-    pub fn new(first: u64) -> Self {
+    pub(crate) fn new(first: u64) -> Self {
         Self {
             is_on: AtomicBool::new(false),
             ring: Mutex::new(Ring {
@@ -60,12 +60,12 @@ impl Recording {
     }
 
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Relaxed)
     }
 
     /// Adds a request. The oldest ones make room.
-    pub fn add(&self, request: MonitoredRequest) {
+    pub(crate) fn add(&self, request: MonitoredRequest) {
         let mut ring = self.ring();
         if !self.is_on() {
             return;
@@ -81,7 +81,7 @@ impl Recording {
     }
 
     /// Starts or continues the recording, and returns the requests from `cursor` on.
-    pub fn read(&self, cursor: Option<u64>, filter: &MonitorFilter) -> MonitorBatch {
+    pub(crate) fn read(&self, cursor: Option<u64>, filter: &MonitorFilter) -> MonitorBatch {
         let mut ring = self.ring();
         self.is_on.store(true, Ordering::Relaxed);
         ring.read_at = Instant::now();
@@ -110,7 +110,7 @@ impl Recording {
     }
 
     /// Ends a recording that has no reader, and frees it.
-    pub fn expire(&self, now: Instant) {
+    pub(crate) fn expire(&self, now: Instant) {
         let mut ring = self.ring();
         if self.is_on() && now.saturating_duration_since(ring.read_at) >= UNREAD_MAX {
             self.is_on.store(false, Ordering::Relaxed);

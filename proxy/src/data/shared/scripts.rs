@@ -23,7 +23,7 @@ use crate::data::stats::log_limit::LogLimit;
 
 /// The total size of the cached scripts. Beyond it, the least recently loaded are evicted: servers
 /// that have them keep them, but other servers no longer receive them.
-pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub(crate) const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// What a script takes beside its text.
 const OVERHEAD_BYTES: usize = 128;
 /// The number of seen scripts that are kept, as in Redis 7.4.
@@ -35,7 +35,7 @@ pub(crate) const COPY_WAIT_MAX: Duration = Duration::from_millis(500);
 const OFFERED_MAX: usize = 1000;
 
 /// The SHA-1 of a script in hexadecimal digits, in lower case.
-pub type Name = [u8; 40];
+pub(crate) type Name = [u8; 40];
 
 /// Scripts by name.
 #[derive(Debug, Default)]
@@ -125,7 +125,7 @@ impl Scripts {
     }
 
     /// Stores a script that a server accepted under this name.
-    pub fn keep(&self, name: &[u8], text: Bytes) {
+    pub(crate) fn keep(&self, name: &[u8], text: Bytes) {
         self.store(name, text, false);
     }
 

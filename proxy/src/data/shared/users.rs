@@ -101,17 +101,17 @@ impl Users {
     }
 
     /// Returns the rules in force.
-    pub fn rules(&self) -> Arc<Rules> {
+    pub(crate) fn rules(&self) -> Arc<Rules> {
         self.rules.load_full()
     }
 
     /// Returns their version; 0 without a file.
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
     /// Returns the entries of `ACL LOG`.
-    pub fn log(&self) -> MutexGuard<'_, Log> {
+    pub(crate) fn log(&self) -> MutexGuard<'_, Log> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -134,22 +134,22 @@ impl Users {
 
 impl Rules {
     /// Returns a user, which may be disabled.
-    pub fn listed(&self, name: &str) -> Option<&Arc<Account>> {
+    pub(crate) fn listed(&self, name: &str) -> Option<&Arc<Account>> {
         self.accounts.get(name)
     }
 
     /// Returns a user that is enabled.
-    pub fn account(&self, name: &str) -> Option<Arc<Account>> {
+    pub(crate) fn account(&self, name: &str) -> Option<Arc<Account>> {
         self.listed(name).filter(|it| it.user.is_enabled()).cloned()
     }
 
     /// Returns the default user if it needs no password.
-    pub fn open_account(&self) -> Option<Arc<Account>> {
+    pub(crate) fn open_account(&self) -> Option<Arc<Account>> {
         self.account(DEFAULT).filter(|_| self.users.is_open())
     }
 
     /// Returns the user that these credentials belong to.
-    pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<Account>> {
+    pub(crate) fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<Account>> {
         let name = std::str::from_utf8(name).ok()?;
         let is_accepted = self.users.accepts(name, password);
         is_accepted.then(|| self.account(name))?
@@ -158,17 +158,17 @@ impl Rules {
 
 impl Account {
     /// Returns true if the user may keep receiving the output of `MONITOR`.
-    pub fn may_monitor(&self) -> bool {
+    pub(crate) fn may_monitor(&self) -> bool {
         self.may_run_on_everything(&["MONITOR"][..])
     }
 
     /// Returns true if the user may apply a request to the connections of other users.
-    pub fn may_run_on_everything<A: Args + ?Sized>(&self, args: &A) -> bool {
+    pub(crate) fn may_run_on_everything<A: Args + ?Sized>(&self, args: &A) -> bool {
         command::lookup(args.get(0)).is_ok_and(|it| self.user.may_run_on_everything(it, args))
     }
 
     /// Decides whether the user may send a request in database `db`.
-    pub fn verdict<A>(&self, command: Command, db: u16, args: &A) -> Result<(), Denied>
+    pub(crate) fn verdict<A>(&self, command: Command, db: u16, args: &A) -> Result<(), Denied>
     where
         A: Args + ?Sized,
     {

@@ -19,7 +19,7 @@ const NAME_BYTES_MAX: usize = 40;
 pub(crate) struct Contents([&'static str; 3]);
 
 impl Contents {
-    pub fn add(&mut self, command: &'static str) {
+    pub(crate) fn add(&mut self, command: &'static str) {
         if let Some(place) = self
             .0
             .iter_mut()
@@ -48,7 +48,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub fn new(host: Option<IpAddr>, text: &[u8]) -> Self {
+    pub(crate) fn new(host: Option<IpAddr>, text: &[u8]) -> Self {
         let (mut name, name_len) = ([0; NAME_BYTES_MAX], text.len().min(NAME_BYTES_MAX));
         name[..name_len].copy_from_slice(&text[..name_len]);
         Self {
@@ -80,7 +80,7 @@ type Counts = HashMap<(Kind, Option<Client>), u64>;
 pub(crate) struct RiskCensus(Mutex<Counts>);
 
 impl RiskCensus {
-    pub fn add(&self, kind: Kind, client: Client) {
+    pub(crate) fn add(&self, kind: Kind, client: Client) {
         let mut counts = self.counts();
         if let Some(count) = counts.get_mut(&(kind, Some(client))) {
             *count += 1;
@@ -98,7 +98,7 @@ impl RiskCensus {
         *counts.entry(key).or_default() += 1;
     }
 
-    pub fn rows(&self) -> Vec<RiskyRequests> {
+    pub(crate) fn rows(&self) -> Vec<RiskyRequests> {
         let describe = |((kind, client), count): ((Kind, Option<Client>), u64)| {
             let contents = Vec::from_iter(kind.contents.0.into_iter().filter(|it| !it.is_empty()));
             let command = match contents.is_empty() {
@@ -112,7 +112,7 @@ impl RiskCensus {
         copy.into_iter().map(describe).collect()
     }
 
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.counts().clear();
     }
 

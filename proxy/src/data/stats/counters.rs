@@ -12,11 +12,11 @@ use super::latency::{Class, Latency};
 use super::tls::TlsCounters;
 
 /// Index of the counters for all names that the command table does not have.
-pub const COMMAND_UNKNOWN: usize = command::COUNT;
+pub(crate) const COMMAND_UNKNOWN: usize = command::COUNT;
 /// Index of the counters for names of a length that cannot be looked up.
-pub const COMMAND_BAD: usize = command::COUNT + 1;
+pub(crate) const COMMAND_BAD: usize = command::COUNT + 1;
 /// First words of error replies that are counted one by one.
-pub const ERROR_CODES: [&str; 24] = [
+pub(crate) const ERROR_CODES: [&str; 24] = [
     "ERR",
     "WRONGTYPE",
     "NOAUTH",
@@ -55,7 +55,7 @@ impl Counter {
     }
 
     /// Subtracts `n`. Must be called by the one writer only.
-    pub fn sub(&self, n: u64) {
+    pub(crate) fn sub(&self, n: u64) {
         let now = self.0.load(Ordering::Relaxed);
         self.0.store(now.wrapping_sub(n), Ordering::Relaxed);
     }
@@ -227,7 +227,7 @@ fn command_counters() -> Box<[CommandCounters]> {
 
 impl Counters {
     /// Counts a reply that goes to its client now, `micros` after its request was decoded.
-    pub fn delivered(&self, command: u16, micros: u64, reply: &[u8]) {
+    pub(crate) fn delivered(&self, command: u16, micros: u64, reply: &[u8]) {
         let command = &self.commands[usize::from(command)];
         command.calls.add(1);
         command.usecs.add(micros);
@@ -240,7 +240,7 @@ impl Counters {
     }
 
     /// The class of the command with that index of [`Counters::commands`].
-    pub fn class(&self, command: usize) -> usize {
+    pub(crate) fn class(&self, command: usize) -> usize {
         usize::from(self.commands[command].class)
     }
 }
@@ -256,7 +256,7 @@ pub(super) fn error_code(reply: &[u8]) -> usize {
 }
 
 /// The name that statistics show for an index of [`Counters::commands`].
-pub fn command_name(index: usize) -> &'static str {
+pub(crate) fn command_name(index: usize) -> &'static str {
     match index {
         COMMAND_UNKNOWN => "UNKNOWN",
         COMMAND_BAD => "",

@@ -20,7 +20,7 @@ pub(crate) struct CrossSlotLog(Mutex<Counts>);
 
 impl CrossSlotLog {
     /// Counts an error. `command` is the index of its counters.
-    pub fn add(&self, command: u16, client: String) {
+    pub(crate) fn add(&self, command: u16, client: String) {
         let (mut counts, pair, now) = (self.current(), (command, client), Instant::now());
         if counts.len() < PAIRS_MAX || counts.contains_key(&pair) {
             counts
@@ -30,7 +30,7 @@ impl CrossSlotLog {
         }
     }
 
-    pub fn recent(&self) -> Vec<CrossSlotErrors> {
+    pub(crate) fn recent(&self) -> Vec<CrossSlotErrors> {
         let describe = |((command, client), (count, _)): (&(u16, String), &(u64, _))| {
             let mut errors = CrossSlotErrors::default();
             command_name(usize::from(*command)).clone_into(&mut errors.command);

@@ -109,7 +109,7 @@ impl HotKeys {
     }
 
     /// Records a sample. `raw` is one request, or a whole transaction.
-    pub fn add(&self, now: u64, db: u16, raw: &[u8], weight: Weight) {
+    pub(crate) fn add(&self, now: u64, db: u16, raw: &[u8], weight: Weight) {
         let mut keys = keys_of(raw);
         keys.retain(|it| !it.starts_with(OWN_KEYS));
         let step = keys.len().div_ceil(KEYS_PER_SAMPLE).max(1);

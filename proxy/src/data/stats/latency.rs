@@ -16,7 +16,7 @@ const SHORTEST_LOG2: u32 = 5;
 
 /// What a command does, as far as its time is concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
+pub(crate) enum Class {
     /// Read from one server.
     Read,
     /// Written to one master.
@@ -34,7 +34,7 @@ pub enum Class {
 }
 
 /// All classes with their names in metrics, by the order of [`Class`].
-pub const CLASSES: [(Class, &str); 7] = [
+pub(crate) const CLASSES: [(Class, &str); 7] = [
     (Class::Read, "read"),
     (Class::Write, "write"),
     (Class::Split, "split"),
@@ -46,7 +46,7 @@ pub const CLASSES: [(Class, &str); 7] = [
 
 impl Class {
     /// The class of a command of the table.
-    pub fn of(command: &Command) -> Self {
+    pub(crate) fn of(command: &Command) -> Self {
         match (command.handling(), command.access()) {
             (Handling::Refuse, _) => Self::Refused,
             (Handling::Local(_), _) => Self::Local,
@@ -72,7 +72,7 @@ impl Class {
     }
 
     /// The place of its histogram.
-    pub const fn index(self) -> usize {
+    pub(crate) const fn index(self) -> usize {
         self as usize
     }
 }
@@ -95,7 +95,7 @@ impl Latency {
     }
 
     /// Adds the requests of a class to `sums`, bucket by bucket.
-    pub fn add_to(&self, class: Class, sums: &mut Sums) {
+    pub(crate) fn add_to(&self, class: Class, sums: &mut Sums) {
         let first = class.index() * BUCKETS;
         for (sum, counter) in sums.iter_mut().zip(&self.0[first..first + BUCKETS]) {
             *sum += counter.get();
@@ -104,14 +104,14 @@ impl Latency {
 }
 
 /// The sums of one class over several workers.
-pub type Sums = [u64; BUCKETS];
+pub(crate) type Sums = [u64; BUCKETS];
 
 /// An empty histogram.
-pub const EMPTY: Sums = [0; BUCKETS];
+pub(crate) const EMPTY: Sums = [0; BUCKETS];
 
 /// The time in seconds that `part` of the requests did not exceed, as the upper bound of its
 /// bucket; the last finite bound for all that took longer. `None` without any request.
-pub fn quantile(sums: &Sums, part: f64) -> Option<f64> {
+pub(crate) fn quantile(sums: &Sums, part: f64) -> Option<f64> {
     let total: u64 = sums.iter().sum();
     let rank = (total as f64 * part).ceil() as u64;
     let mut seen = 0;
@@ -131,7 +131,7 @@ fn bucket(micros: u64) -> usize {
 }
 
 /// The upper bound of a bucket in seconds, infinity for the last one.
-pub fn bound(bucket: usize) -> f64 {
+pub(crate) fn bound(bucket: usize) -> f64 {
     if bucket >= FINITE {
         return f64::INFINITY;
     }
@@ -139,7 +139,7 @@ pub fn bound(bucket: usize) -> f64 {
 }
 
 /// Returns the upper bound of a bucket in microseconds, as if the last one were finite too.
-pub const fn bound_micros(bucket: usize) -> u64 {
+pub(crate) const fn bound_micros(bucket: usize) -> u64 {
     let octave = 1u64 << (SHORTEST_LOG2 as usize + bucket / 2);
     if bucket.is_multiple_of(2) {
         octave + octave / 2

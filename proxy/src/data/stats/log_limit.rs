@@ -7,11 +7,11 @@ const PAUSE: Duration = Duration::from_secs(60);
 
 /// The rate limit of one kind of log line.
 #[derive(Debug, Default)]
-pub struct LogLimit(Mutex<Option<Instant>>);
+pub(crate) struct LogLimit(Mutex<Option<Instant>>);
 
 impl LogLimit {
     /// Returns true if a line may be logged, at most once per minute.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_due = last.is_none_or(|last| last.elapsed() >= PAUSE);
         if is_due {

@@ -47,7 +47,7 @@ impl LinkMetrics {
     }
 
     /// Sets or clears that reason.
-    pub fn set_failure(&self, why: Option<&str>) {
+    pub(crate) fn set_failure(&self, why: Option<&str>) {
         *locked(&self.failure) = why.map(str::to_owned);
     }
 }
@@ -79,7 +79,7 @@ impl fmt::Debug for Info {
 
 /// Why a write failed although its master is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// `OOM`.
     Memory,
     /// `MISCONF`.
@@ -94,7 +94,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// Returns the refusal in an error reply, unless the client caused the error.
-    pub fn of(reply: &[u8]) -> Option<Self> {
+    pub(crate) fn of(reply: &[u8]) -> Option<Self> {
         let codes = [
             (&b"-OOM "[..], Self::Memory),
             (b"-MISCONF ", Self::Disk),
@@ -106,7 +106,7 @@ impl Refusal {
     }
 
     /// Returns the machine-readable code.
-    pub const fn reason(self) -> &'static str {
+    pub(crate) const fn reason(self) -> &'static str {
         match self {
             Self::Memory => "maxmemory",
             Self::Disk => "misconf",
@@ -117,7 +117,7 @@ impl Refusal {
     }
 
     /// Returns the message, which follows the name of the master if it concerns one.
-    pub const fn text(self) -> &'static str {
+    pub(crate) const fn text(self) -> &'static str {
         match self {
             Self::Memory => "is at maxmemory (OOM): raise the limit, or move slots away",
             Self::Disk => "cannot write to its disk (MISCONF): check its log and free space",
@@ -136,12 +136,12 @@ pub struct Refusals(Mutex<BTreeMap<(String, Refusal), Time>>);
 
 impl Refusals {
     /// Records a refusal.
-    pub fn note(&self, address: &str, refusal: Refusal, now: Time) {
+    pub(crate) fn note(&self, address: &str, refusal: Refusal, now: Time) {
         locked(&self.0).insert((address.to_owned(), refusal), now);
     }
 
     /// Returns the refusals since `oldest`, and forgets the others.
-    pub fn since(&self, oldest: Time) -> Vec<(String, Refusal)> {
+    pub(crate) fn since(&self, oldest: Time) -> Vec<(String, Refusal)> {
         let mut all = locked(&self.0);
         all.retain(|_, at| *at >= oldest);
         all.keys().cloned().collect()

@@ -85,7 +85,7 @@ pub(crate) struct Overloads(Mutex<BTreeMap<String, Server>>);
 
 impl Overloads {
     /// Records that requests wait for their turn at a server that still replies.
-    pub fn note_backlog(&self, server: &str, load: Load, now: Time) {
+    pub(crate) fn note_backlog(&self, server: &str, load: Load, now: Time) {
         let mut servers = self.recent(now);
         let server = servers.entry(server.to_owned()).or_default();
         server.load = Some(load);
@@ -93,7 +93,7 @@ impl Overloads {
     }
 
     /// Records the long wait of a client that has no long pipeline of its own.
-    pub fn note_delay(&self, server: &str, client_id: u64, waited: Duration, now: Time) {
+    pub(crate) fn note_delay(&self, server: &str, client_id: u64, waited: Duration, now: Time) {
         let mut servers = self.recent(now);
         let server = servers.entry(server.to_owned()).or_default();
         let has_backlog = (server.backlogs).is_some_and(|all| now.since(all.last) <= BACKLOG_VALID);
@@ -108,7 +108,7 @@ impl Overloads {
     }
 
     /// Returns the overload of a server, or else a half of one.
-    pub fn at(&self, server: &str, now: Time) -> Option<Episode> {
+    pub(crate) fn at(&self, server: &str, now: Time) -> Option<Episode> {
         let servers = self.recent(now);
         let server = servers.get(server)?;
         let lasting = |series: Option<Series>| {

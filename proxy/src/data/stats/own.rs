@@ -23,27 +23,27 @@ pub(crate) struct OwnCounts {
 
 impl OwnCounts {
     /// Counts a reply of the proxy, if it is an error.
-    pub fn note_reply(&self, reply: &[u8]) {
+    pub(crate) fn note_reply(&self, reply: &[u8]) {
         if reply.starts_with(b"-") {
             self.errors[error_code(reply)].fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Counts a request that a user was not allowed to send.
-    pub fn note_denial(&self, reason: &str) {
+    pub(crate) fn note_denial(&self, reason: &str) {
         if let Some(index) = DENIALS.iter().position(|it| it.0 == reason) {
             self.denials[index].fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Returns the numbers of such requests, by their field in `INFO`.
-    pub fn denials(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    pub(crate) fn denials(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let counts = self.denials.iter().map(|it| it.load(Ordering::Relaxed));
         DENIALS.into_iter().map(|it| it.1).zip(counts)
     }
 
     /// Returns the number of errors for each code that has occurred.
-    pub fn errors(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    pub(crate) fn errors(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let counts = self.errors.iter().map(|it| it.load(Ordering::Relaxed));
         let codes = ERROR_CODES.into_iter().chain(["other"]);
         codes.zip(counts).filter(|(_, count)| *count > 0)

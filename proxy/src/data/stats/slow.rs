@@ -24,7 +24,7 @@ pub(crate) const REDACTED: &[u8] = b"(redacted)";
 
 /// A slow request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// Unique in the process, ascending in time.
     pub id: u64,
     /// When its reply came, in seconds since 1970.
@@ -73,7 +73,7 @@ impl SlowLog {
     }
 
     /// Returns the number of slow requests at all rings that share the ids.
-    pub fn taken(&self) -> u64 {
+    pub(crate) fn taken(&self) -> u64 {
         self.ids.load(Ordering::Relaxed)
     }
 
@@ -109,7 +109,7 @@ impl SlowLog {
 }
 
 /// The latest entries of all rings, newest first, `max` at the most.
-pub fn latest<'a>(rings: impl Iterator<Item = &'a SlowLog>, max: usize) -> Vec<Arc<Entry>> {
+pub(crate) fn latest<'a>(rings: impl Iterator<Item = &'a SlowLog>, max: usize) -> Vec<Arc<Entry>> {
     let mut all = Vec::new();
     let mut len_max = 0;
     for ring in rings {
@@ -122,7 +122,7 @@ pub fn latest<'a>(rings: impl Iterator<Item = &'a SlowLog>, max: usize) -> Vec<A
 }
 
 /// Returns how many entries [`latest`] would return without a limit.
-pub fn len<'a>(rings: impl Iterator<Item = &'a SlowLog>) -> usize {
+pub(crate) fn len<'a>(rings: impl Iterator<Item = &'a SlowLog>) -> usize {
     let (mut all, mut len_max) = (0, 0);
     for ring in rings {
         len_max = ring.len_max;
@@ -132,7 +132,7 @@ pub fn len<'a>(rings: impl Iterator<Item = &'a SlowLog>) -> usize {
 }
 
 /// Forgets all entries; ids continue.
-pub fn reset<'a>(rings: impl Iterator<Item = &'a SlowLog>) {
+pub(crate) fn reset<'a>(rings: impl Iterator<Item = &'a SlowLog>) {
     for ring in rings {
         ring.entries().clear();
     }

@@ -4,7 +4,7 @@ use super::counters::Counter;
 
 /// Why a handshake has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub(crate) enum Reason {
     /// One side has rejected the certificate of the other, or the client has none.
     Certificate,
     /// The client closed the connection in the middle.
@@ -21,7 +21,7 @@ pub enum Reason {
 
 impl Reason {
     /// All reasons with their labels, in the order of their discriminants.
-    pub const ALL: [(Self, &str); 6] = [
+    pub(crate) const ALL: [(Self, &str); 6] = [
         (Self::Certificate, "certificate"),
         (Self::Closed, "closed"),
         (Self::Evicted, "evicted"),

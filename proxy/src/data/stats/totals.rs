@@ -51,7 +51,7 @@ struct Section {
 
 impl Totals {
     /// Adds the texts with which masters have answered a request that was sent at `asked`.
-    pub fn add(&mut self, texts: &[(BackendId, String)], asked: Instant, now: Instant) {
+    pub(crate) fn add(&mut self, texts: &[(BackendId, String)], asked: Instant, now: Instant) {
         for title in SECTIONS {
             let section = self.0.entry(title).or_default();
             let is_first = section.last.is_empty() && section.totals.is_empty();
@@ -64,14 +64,14 @@ impl Totals {
     }
 
     /// Forgets servers that are no longer masters. What they count as replicas is not added.
-    pub fn retain(&mut self, is_master: impl Fn(BackendId) -> bool) {
+    pub(crate) fn retain(&mut self, is_master: impl Fn(BackendId) -> bool) {
         for section in self.0.values_mut() {
             section.last.retain(|server, _| is_master(*server));
         }
     }
 
     /// Returns the names and the values of a section's counters, as `INFO` shows them.
-    pub fn lines(&self, title: &str) -> impl Iterator<Item = (&str, String)> {
+    pub(crate) fn lines(&self, title: &str) -> impl Iterator<Item = (&str, String)> {
         let digits = if title == "CPU" { 6 } else { 0 };
         let totals = self.0.get(title).into_iter().flat_map(|it| &it.totals);
         totals.map(move |(name, line)| (name.as_str(), format(line, digits)))

@@ -19,7 +19,7 @@ pub(super) struct Alarm {
 }
 
 impl Alarm {
-    pub fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         Ok(Self {
             timer: watch(timerfd_create(TimerfdClockId::Monotonic, flags)?)?,
@@ -28,7 +28,7 @@ impl Alarm {
     }
 
     /// Waits until `due`, in microseconds of the worker's clock. It may return early. Cancel-safe.
-    pub async fn wait(&mut self, now: u64, due: Option<u64>) -> io::Result<()> {
+    pub(super) async fn wait(&mut self, now: u64, due: Option<u64>) -> io::Result<()> {
         let Some(time) = due else {
             return std::future::pending().await;
         };

@@ -38,7 +38,7 @@ pub(super) struct Sweeper {
 }
 
 impl Sweeper {
-    pub const fn new(clients: Rc<Clients>) -> Self {
+    pub(super) const fn new(clients: Rc<Clients>) -> Self {
         Self {
             clients,
             sessions_at: 0,
@@ -48,7 +48,7 @@ impl Sweeper {
     }
 
     /// Sweeps for as long as the worker lives.
-    pub async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         let local = self.clients.local.clone();
         loop {
             if local.is_idle.get() {

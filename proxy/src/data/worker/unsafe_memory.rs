@@ -10,7 +10,7 @@ unsafe extern "C" {
 }
 
 /// Returns the free memory of this thread, and memory that no thread owns, to the system.
-pub fn give_back() {
+pub(crate) fn give_back() {
     // SAFETY: it may be called at any time, from any thread.
     unsafe { mi_collect(true) };
 }

@@ -18,7 +18,7 @@ const PAUSE: u64 = 3_000_000;
 
 /// The load of a worker and the cost of its yields in the current window.
 #[derive(Debug, Default)]
-pub struct Yields {
+pub(crate) struct Yields {
     pays: bool,
     paused_until: u64,
     slow_windows: u32,
@@ -30,7 +30,7 @@ pub struct Yields {
 
 impl Yields {
     /// Counts the events of a poll, and returns whether to yield before the next one.
-    pub const fn after_poll(&mut self, now: u64, events: usize) -> bool {
+    pub(crate) const fn after_poll(&mut self, now: u64, events: usize) -> bool {
         self.events += events as u64;
         let span = now.saturating_sub(self.began);
         if span >= WINDOW {
@@ -49,7 +49,7 @@ impl Yields {
     }
 
     /// Counts a yield.
-    pub const fn took(&mut self, waited: u64) {
+    pub(crate) const fn took(&mut self, waited: u64) {
         self.count += 1;
         self.waited += waited;
     }

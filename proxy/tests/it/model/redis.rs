@@ -9,7 +9,7 @@ const NOT_INTEGER: &str = "ERR value is not an integer or out of range";
 
 /// What the model understands. Keys and fields are short numbers, so that they meet.
 #[derive(Clone, Debug)]
-pub enum Request {
+pub(super) enum Request {
     Set(u8, Bytes),
     SetNx(u8, Bytes),
     Get(u8),
@@ -47,7 +47,7 @@ pub enum Request {
 
 /// A reply. How long a key still lives is known only roughly.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reply {
+pub(super) enum Reply {
     Simple(&'static str),
     Error(String),
     Integer(i64),
@@ -74,7 +74,7 @@ struct Entry {
 
 /// The keys of one client.
 #[derive(Debug, Default)]
-pub struct Redis {
+pub(super) struct Redis {
     keys: BTreeMap<u8, Entry>,
 }
 
@@ -105,7 +105,7 @@ macro_rules! existing {
 
 impl Redis {
     /// Runs one request.
-    pub fn run(&mut self, request: &Request) -> Reply {
+    pub(super) fn run(&mut self, request: &Request) -> Reply {
         match request {
             Request::HSet(..) | Request::HGet(..) | Request::HDel(..) | Request::HLen(_) => {
                 self.hash(request)

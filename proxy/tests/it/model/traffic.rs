@@ -11,21 +11,21 @@ const KEYS: u8 = 12;
 
 /// What one client sends: pipelines, each written in pieces of the given lengths in turn.
 #[derive(Clone, Debug)]
-pub struct Traffic {
+pub(super) struct Traffic {
     pub pipelines: Vec<Vec<(Request, Form)>>,
     pub pieces: Vec<usize>,
 }
 
 /// How a request is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub(super) enum Form {
     MultiBulk,
     /// In one line where that is possible.
     Inline,
 }
 
 /// Traffic of some clients.
-pub fn clients() -> impl Strategy<Value = Vec<Traffic>> {
+pub(super) fn clients() -> impl Strategy<Value = Vec<Traffic>> {
     let form = prop_oneof![4 => Just(Form::MultiBulk), 1 => Just(Form::Inline)];
     let pipeline = vec((request(), form), 1..120);
     let piece = prop_oneof![4 => 1..20usize, 4 => 20..5_000usize, 1 => Just(1usize << 20)];
@@ -162,7 +162,7 @@ fn arguments(request: &Request, owner: &str) -> Vec<Vec<u8>> {
 }
 
 /// Appends the bytes of a request.
-pub fn write(out: &mut Vec<u8>, request: &Request, form: Form, owner: &str) {
+pub(super) fn write(out: &mut Vec<u8>, request: &Request, form: Form, owner: &str) {
     let args = arguments(request, owner);
     let is_word = |arg: &Vec<u8>| {
         let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b":-".contains(byte);
@@ -178,7 +178,7 @@ pub fn write(out: &mut Vec<u8>, request: &Request, form: Form, owner: &str) {
 
 impl Reply {
     /// Whether a server said this.
-    pub fn is(&self, told: &Value) -> bool {
+    pub(super) fn is(&self, told: &Value) -> bool {
         match (self, told) {
             (Reply::Simple(text), Value::Simple(told)) => text.as_bytes() == &told[..],
             (Reply::Error(text), Value::Error(told)) => text.as_bytes() == &told[..],

@@ -5,9 +5,9 @@
 use codis_core::rng::SplitMix64;
 
 /// The prefixes of keys: the limited user may use, read, write and not access them.
-pub const OWNERS: [&str; 4] = ["shop", "ro", "wo", "bank"];
+pub(crate) const OWNERS: [&str; 4] = ["shop", "ro", "wo", "bank"];
 /// What follows the prefix and the type. These keys exist, except for those of `bank`.
-pub const ENDINGS: [&str; 3] = ["{t}", "{t}\0z", "\0{a}"];
+pub(crate) const ENDINGS: [&str; 3] = ["{t}", "{t}\0z", "\0{a}"];
 
 const TEMPLATES: &[&str] = &[
     "GET @s",
@@ -79,7 +79,7 @@ const OPTIONS: &[&str] = &[
 ];
 
 /// Returns a request, name first.
-pub fn draw(rng: &mut SplitMix64) -> Vec<String> {
+pub(crate) fn draw(rng: &mut SplitMix64) -> Vec<String> {
     let mut words = fill(pick(rng, TEMPLATES), rng);
     for _ in 0..rng.below(3) {
         mutate(&mut words, rng);

@@ -35,7 +35,7 @@ const NEAR: i64 = 20_000;
 
 /// How a reply is judged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Compare {
+pub(super) enum Compare {
     Bytes,
     AnyOrder,
     Near,
@@ -46,14 +46,14 @@ pub enum Compare {
 
 impl Compare {
     /// Whether the direct server has a say.
-    pub fn needs_server(&self) -> bool {
+    pub(super) fn needs_server(&self) -> bool {
         matches!(self, Self::Bytes | Self::AnyOrder | Self::Near)
     }
 }
 
 /// One request.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub(super) struct Step {
     pub line: String,
     pub compare: Compare,
     words: Vec<Vec<u8>>,
@@ -61,13 +61,13 @@ pub struct Step {
 
 /// The requests that show one command.
 #[derive(Clone, Debug)]
-pub struct Script {
+pub(super) struct Script {
     pub name: String,
     pub steps: Vec<Step>,
 }
 
 /// All scripts of all files.
-pub fn all() -> Vec<Script> {
+pub(super) fn all() -> Vec<Script> {
     let mut scripts: Vec<Script> = Vec::new();
     for line in FILES.iter().flat_map(|file| file.lines()) {
         if line.is_empty() || line.starts_with('#') {
@@ -112,12 +112,12 @@ impl Step {
     }
 
     /// Whether this is a request of that command.
-    pub fn is_of(&self, name: &str) -> bool {
+    pub(super) fn is_of(&self, name: &str) -> bool {
         self.words[0].eq_ignore_ascii_case(name.as_bytes())
     }
 
     /// The bytes to send, with the keys of a script and of one run.
-    pub fn request(&self, script: &str, tag: &str) -> Vec<u8> {
+    pub(super) fn request(&self, script: &str, tag: &str) -> Vec<u8> {
         let key = |word: &[u8]| match word.split_first() {
             Some((b'@', rest)) => [format!("{{{tag}}}{script}:").as_bytes(), rest].concat(),
             Some((b'%', rest)) => [format!("{tag}:{script}:").as_bytes(), rest].concat(),
@@ -130,7 +130,7 @@ impl Step {
     }
 
     /// Compares a reply with the direct server's. An error describes the expected reply.
-    pub fn check(&self, server: Option<&[u8]>, got: &[u8]) -> Result<(), String> {
+    pub(super) fn check(&self, server: Option<&[u8]>, got: &[u8]) -> Result<(), String> {
         let server = server.unwrap_or_default();
         let (fits, wanted) = match &self.compare {
             Compare::Bytes => (got == server, server.to_vec()),

@@ -2,7 +2,7 @@
 
 use codis_bed::condition::{Condition, Entered};
 use codis_bed::process::Signal;
-use codis_proxy::settings::Settings;
+use codis_proxy::Settings;
 
 use crate::harness::{Client, Fixture, Server, Text, key_on, patient, wait_for};
 use crate::locks::metric;

@@ -8,7 +8,7 @@ use super::table::Listed;
 const KEYS: &[&str] = &["a1", "a2", "b1", "b2", "c1", "{t}a1", "{t}b2"];
 
 /// Requests whose keys or key access depend on their options, and split commands.
-pub const WITH_KEYS: &[&str] = &[
+pub(super) const WITH_KEYS: &[&str] = &[
     "SET K v",
     "SET K get",
     "SET K v GET",
@@ -53,7 +53,7 @@ pub const WITH_KEYS: &[&str] = &[
     "SPUBLISH K m",
 ];
 
-pub const SCRIPTS: &[&str] = &[
+pub(super) const SCRIPTS: &[&str] = &[
     "EVAL return 2 K K",
     "EVAL return 0 K",
     "EVALSHA 0 1 K",
@@ -110,11 +110,11 @@ const WITHOUT_KEYS: &[&str] = &[
     "CLUSTER INFO",
 ];
 
-pub fn pick<'a>(rng: &mut SplitMix64, words: &[&'a str]) -> &'a str {
+pub(super) fn pick<'a>(rng: &mut SplitMix64, words: &[&'a str]) -> &'a str {
     rng.pick(words).unwrap()
 }
 
-pub struct Requests {
+pub(super) struct Requests {
     /// A template for each command with keys at fixed positions.
     pub plain: Vec<String>,
     /// The names that rules can use.
@@ -122,7 +122,7 @@ pub struct Requests {
 }
 
 impl Requests {
-    pub fn of(listed: &[Listed]) -> Self {
+    pub(super) fn of(listed: &[Listed]) -> Self {
         let comparable = || listed.iter().filter(|it| it.name != "wait");
         Self {
             plain: comparable().filter_map(plain_template).collect(),
@@ -131,7 +131,7 @@ impl Requests {
     }
 
     /// Returns the name of a command or subcommand; often of one that has a template above.
-    pub fn name(&self, rng: &mut SplitMix64) -> String {
+    pub(super) fn name(&self, rng: &mut SplitMix64) -> String {
         let templates = *rng.pick(&[WITH_KEYS, WITHOUT_KEYS, &[]]).unwrap();
         let Some(template) = rng.pick(templates) else {
             return rng.pick(&self.names).unwrap().clone();
@@ -145,7 +145,7 @@ impl Requests {
         }
     }
 
-    pub fn draw(&self, rng: &mut SplitMix64, in_multi: bool) -> String {
+    pub(super) fn draw(&self, rng: &mut SplitMix64, in_multi: bool) -> String {
         let template = match rng.below(20) {
             0..7 => pick(rng, WITH_KEYS),
             7..11 => pick(rng, WITHOUT_KEYS),
@@ -157,7 +157,7 @@ impl Requests {
     }
 }
 
-pub fn subscription(rng: &mut SplitMix64) -> String {
+pub(super) fn subscription(rng: &mut SplitMix64) -> String {
     let templates = [
         "SUBSCRIBE K",
         "SUBSCRIBE K K",
@@ -171,7 +171,7 @@ pub fn subscription(rng: &mut SplitMix64) -> String {
     fill(pick(rng, &templates), || pick(rng, KEYS))
 }
 
-pub fn fill<'a>(template: &'a str, mut key: impl FnMut() -> &'a str) -> String {
+pub(super) fn fill<'a>(template: &'a str, mut key: impl FnMut() -> &'a str) -> String {
     let words = template.split(' ');
     let words: Vec<&str> = words.map(|it| if it == "K" { key() } else { it }).collect();
     words.join(" ")

@@ -12,7 +12,7 @@ const PATTERNS: &[&str] = &[
 ];
 
 /// Returns a valid file that defines all of [`NAMES`].
-pub fn file(rng: &mut SplitMix64, requests: &Requests) -> String {
+pub(super) fn file(rng: &mut SplitMix64, requests: &Requests) -> String {
     let line = |name: &&str| {
         let mut rules = credentials(rng);
         rules.extend(selector(rng, requests));
@@ -27,7 +27,7 @@ pub fn file(rng: &mut SplitMix64, requests: &Requests) -> String {
     NAMES.iter().map(line).collect()
 }
 
-pub fn login(rng: &mut SplitMix64) -> String {
+pub(super) fn login(rng: &mut SplitMix64) -> String {
     let command = pick(rng, &["AUTH", "AUTH", "HELLO 2 AUTH", "HELLO 3 AUTH"]);
     let name = if rng.percent(3) {
         "u9"

@@ -12,7 +12,7 @@ use super::requests::{Requests, SCRIPTS, WITH_KEYS, fill};
 use crate::harness::{Client, Server};
 
 /// A command or subcommand in the reply of `COMMAND`.
-pub struct Listed {
+pub(super) struct Listed {
     pub name: String,
     pub arity: i64,
     pub is_container: bool,
@@ -20,7 +20,7 @@ pub struct Listed {
 }
 
 /// Returns the server's commands, sorted by name so that a seed always draws the same ones.
-pub fn of_server(client: &mut Client) -> Vec<Listed> {
+pub(super) fn of_server(client: &mut Client) -> Vec<Listed> {
     let mut entries = client.run(&["COMMAND"]).as_array().unwrap().to_vec();
     let mut listed = Vec::new();
     while let Some(entry) = entries.pop() {

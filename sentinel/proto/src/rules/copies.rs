@@ -127,13 +127,13 @@ impl Restarted {
 
     /// Returns true if it has lost an unknown amount, so that even a stale copy may be the best
     /// one.
-    pub fn is_ruined(&self) -> bool {
+    pub(crate) fn is_ruined(&self) -> bool {
         self.is_empty || self.has_old_seal || self.files.is_older_than(Files::Whole)
     }
 
     /// Returns true if it has synced each write, and nothing shows that its disk has lost any. One
     /// that has no keys after some commands was emptied by its clients.
-    pub fn is_synced(&self) -> bool {
+    pub(crate) fn is_synced(&self) -> bool {
         let is_emptied = self.is_empty && !self.has_tail;
         self.was_synced && !(self.has_old_seal || self.is_cut() || is_emptied)
     }
@@ -359,7 +359,7 @@ pub const fn may_act_in_doubt(answers: Answers, voters: usize) -> bool {
 
 /// A standby replica beside an active one that could replace the master with a loss.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Rivals {
+pub(crate) struct Rivals {
     /// The offsets of the standby and of the candidate, if they are in one stream.
     pub offsets: Option<(u64, u64)>,
     /// By how many commands each of them continues the master's append-only file.
@@ -369,7 +369,7 @@ pub struct Rivals {
 }
 
 /// Returns how the standby compares with the candidate, which it would copy after a promotion.
-pub fn compare_rivals(rivals: Rivals) -> Order {
+pub(crate) fn compare_rivals(rivals: Rivals) -> Order {
     let (is_newer, reason) = match rivals {
         Rivals {
             offsets: Some((standby, own)),

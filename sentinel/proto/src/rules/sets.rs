@@ -119,7 +119,7 @@ pub fn next_parent<Id: Eq, S: Set<Id>>(next: S, last: S, parent: Option<S>) -> O
 
 /// Returns true if a server is the previous master, and still has its own stream. No later write is
 /// acknowledged before it follows the new master.
-pub fn is_previous_master<Id: Copy + Eq + Default>(
+pub(crate) fn is_previous_master<Id: Copy + Eq + Default>(
     parent: Option<impl Set<Id>>,
     server: Report<Id>,
 ) -> bool {
@@ -187,7 +187,7 @@ pub const fn may_replace_set(has_master_changed: bool, has_holder: bool) -> Obje
 }
 
 /// Returns true if a replica receives the master's stream.
-pub fn replicates<Id: Copy + Eq>(replica: Report<Id>, master: Report<Id>) -> bool {
+pub(crate) fn replicates<Id: Copy + Eq>(replica: Report<Id>, master: Report<Id>) -> bool {
     !replica.is_master
         && replica.is_linked
         && !replica.is_loading

@@ -8,7 +8,7 @@ use crate::world::{NAME, World, ms, server};
 const WHOLE_FILE: &str = "aof_current_size:5000\r\n";
 const REWRITING: &str = "aof_rewrite_in_progress:1\r\n";
 
-pub fn group(fsync_always: bool, seed: u64) -> World {
+pub(crate) fn group(fsync_always: bool, seed: u64) -> World {
     group_of(2, fsync_always, seed)
 }
 
@@ -26,17 +26,17 @@ fn group_of(servers: u8, fsync_always: bool, seed: u64) -> World {
     world
 }
 
-pub fn has_member(world: &World) -> bool {
+pub(crate) fn has_member(world: &World) -> bool {
     let set = world.sentinels[0].machine.in_sync_set(NAME).unwrap();
     !set.members.is_empty()
 }
 
-pub fn edit(world: &mut World, n: u8) -> &mut Server {
+pub(crate) fn edit(world: &mut World, n: u8) -> &mut Server {
     world.servers.get_mut(&server(n)).unwrap()
 }
 
 /// Starts a killed server from its append-only file.
-pub fn boot(world: &mut World, n: u8, keys: u64, file: &str) {
+pub(crate) fn boot(world: &mut World, n: u8, keys: u64, file: &str) {
     world.revive(n);
     let it = edit(world, n);
     (it.offset, it.data.keys) = (0, keys);

@@ -7,7 +7,7 @@ use codis_sentinel_proto::effect::Command;
 use codis_sentinel_proto::info::Info;
 use codis_sentinel_proto::{OrderProbe, PingReply, Reply, WriteProbe, WriteRefusal};
 
-pub struct Server {
+pub(crate) struct Server {
     pub alive: bool,
     pub frozen: bool,
     /// The target of its `FAILOVER` in progress.
@@ -44,7 +44,7 @@ pub struct Server {
 
 /// A server's data set.
 #[derive(Clone, Default)]
-pub struct Stored {
+pub(crate) struct Stored {
     pub history: String,
     pub history_before: String,
     pub offset_before: u64,
@@ -52,7 +52,7 @@ pub struct Stored {
 }
 
 impl Server {
-    pub fn new(n: u8, master: Option<Addr>) -> Self {
+    pub(crate) fn new(n: u8, master: Option<Addr>) -> Self {
         Self {
             alive: true,
             frozen: false,
@@ -82,7 +82,7 @@ impl Server {
         }
     }
 
-    pub fn pong(command: &Command) -> Reply {
+    pub(crate) fn pong(command: &Command) -> Reply {
         match command {
             Command::Ping => Reply::Ping(PingReply::Pong),
             Command::Info => Reply::Info(None),
@@ -101,7 +101,7 @@ impl Server {
         }
     }
 
-    pub fn execute(&mut self, command: &Command) -> Reply {
+    pub(crate) fn execute(&mut self, command: &Command) -> Reply {
         match command {
             Command::WriteProbe => return Reply::WriteProbed(self.writes),
             Command::Ping if self.disk_refuses() => {

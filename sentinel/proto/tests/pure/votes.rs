@@ -6,7 +6,7 @@ use codis_sentinel_proto::ids::RequestId;
 
 use crate::world::{NAME, World, ms, sentinel, sentinel_id, server};
 
-pub fn ask(epoch: u64, candidate: usize, request: u64) -> Input {
+pub(crate) fn ask(epoch: u64, candidate: usize, request: u64) -> Input {
     Input::Asked {
         request: RequestId(request),
         master: server(1),

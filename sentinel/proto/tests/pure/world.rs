@@ -20,26 +20,26 @@ use codis_sentinel_proto::{Channel, DisconnectReason, Effect, Input, Machine, Op
 
 use crate::server::{Server, Stored};
 
-pub const LATENCY: Duration = Duration::from_micros(300);
-pub const FSYNC: Duration = Duration::from_millis(2);
+pub(crate) const LATENCY: Duration = Duration::from_micros(300);
+pub(crate) const FSYNC: Duration = Duration::from_millis(2);
 /// The monitored name.
-pub const NAME: &str = "demo-1";
+pub(crate) const NAME: &str = "demo-1";
 
-pub fn ms(millis: u64) -> Duration {
+pub(crate) fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
 /// Returns the address of server `n`.
-pub fn server(n: u8) -> Addr {
+pub(crate) fn server(n: u8) -> Addr {
     Addr::new(format!("10.0.0.{n}"), 6379)
 }
 
 /// Returns the address of sentinel `n`.
-pub fn sentinel(n: usize) -> Addr {
+pub(crate) fn sentinel(n: usize) -> Addr {
     Addr::new(format!("10.0.1.{n}"), 26379)
 }
 
-pub fn sentinel_id(n: usize) -> SentinelId {
+pub(crate) fn sentinel_id(n: usize) -> SentinelId {
     SentinelId::new(format!("{n:040}"))
 }
 
@@ -63,7 +63,7 @@ enum Arrival {
     GiveUp(Addr),
 }
 
-pub struct Sentinel {
+pub(crate) struct Sentinel {
     pub machine: Machine,
     pub running: bool,
     pub disk_works: bool,
@@ -78,7 +78,7 @@ pub struct Sentinel {
     epoch_seen: Epoch,
 }
 
-pub struct World {
+pub(crate) struct World {
     pub now: Time,
     pub sentinels: Vec<Sentinel>,
     pub servers: BTreeMap<Addr, Server>,
@@ -116,11 +116,11 @@ pub struct World {
 impl World {
     /// Creates `sentinels` sentinels that monitor server 1. Servers 2 to `servers` are its
     /// replicas.
-    pub fn new(sentinels: usize, servers: u8, seed: u64) -> Self {
+    pub(crate) fn new(sentinels: usize, servers: u8, seed: u64) -> Self {
         Self::with(sentinels, servers, seed, |_| {})
     }
 
-    pub fn with(
+    pub(crate) fn with(
         sentinels: usize,
         servers: u8,
         seed: u64,
@@ -212,24 +212,24 @@ impl World {
     }
 
     /// Kills a sentinel as `kill -9` does; its files stay.
-    pub fn crash(&mut self, n: usize) {
+    pub(crate) fn crash(&mut self, n: usize) {
         self.sentinels[n].running = false;
         self.close_where(|socket, to| socket.0 == n || *to == sentinel(n));
     }
 
-    pub fn restart(&mut self, n: usize, seed: u64) {
+    pub(crate) fn restart(&mut self, n: usize, seed: u64) {
         let snapshot = self.sentinels[n].durable.clone();
         self.boot(n, snapshot, seed);
     }
 
     /// Kills a server as `kill -9` does.
-    pub fn kill(&mut self, n: u8) {
+    pub(crate) fn kill(&mut self, n: u8) {
         self.servers.get_mut(&server(n)).unwrap().alive = false;
         self.close_where(|_, to| *to == server(n));
     }
 
     /// Kills the first live server that has the master role.
-    pub fn kill_master(&mut self) {
+    pub(crate) fn kill_master(&mut self) {
         let mut servers = 1..=self.servers.len() as u8;
         let is_master = |n: &u8| {
             let it = &self.servers[&server(*n)];
@@ -241,7 +241,7 @@ impl World {
     }
 
     /// Resets and from now on refuses the connections from sentinel `n` to a server.
-    pub fn refuse(&mut self, n: usize, to: &Addr) {
+    pub(crate) fn refuse(&mut self, n: usize, to: &Addr) {
         self.refused.insert((n, to.clone()));
         let hit = |(socket, (_, at)): &(&Socket, &(u64, Addr))| socket.0 == n && at == to;
         let reset: Vec<Socket> = self.sockets.iter().filter(hit).map(|(s, _)| *s).collect();
@@ -251,12 +251,12 @@ impl World {
     }
 
     /// Pauses a sentinel as SIGSTOP does.
-    pub fn stall(&mut self, n: usize) {
+    pub(crate) fn stall(&mut self, n: usize) {
         self.sentinels[n].stalled = true;
     }
 
     /// Resumes a sentinel as SIGCONT does, and delivers its queued inputs.
-    pub fn unstall(&mut self, n: usize) {
+    pub(crate) fn unstall(&mut self, n: usize) {
         self.sentinels[n].stalled = false;
         for input in std::mem::take(&mut self.sentinels[n].backlog) {
             self.feed(n, input);
@@ -264,7 +264,7 @@ impl World {
     }
 
     /// Restarts a killed server as a master, with its initial data.
-    pub fn revive(&mut self, n: u8) {
+    pub(crate) fn revive(&mut self, n: u8) {
         let found = self.servers.get_mut(&server(n)).unwrap();
         *found = Server::new(n, None);
         found.run_id = format!("again{n}");
@@ -305,7 +305,7 @@ impl World {
     }
 
     /// Runs until `condition`, or panics after `limit`.
-    pub fn until(&mut self, limit: Duration, what: &str, condition: impl Fn(&Self) -> bool) {
+    pub(crate) fn until(&mut self, limit: Duration, what: &str, condition: impl Fn(&Self) -> bool) {
         let end = self.now + limit;
         while !condition(self) {
             let log = || self.log();
@@ -314,7 +314,7 @@ impl World {
         }
     }
 
-    pub fn run(&mut self, span: Duration) {
+    pub(crate) fn run(&mut self, span: Duration) {
         let end = self.now + span;
         while self.now < end {
             self.step(end);
@@ -437,7 +437,7 @@ impl World {
 
     /// Kills server 1 and restarts it after `pause`, with its data modified by `change`. Replicas
     /// that still follow it copy that data `resync` later.
-    pub fn restart_server(
+    pub(crate) fn restart_server(
         &mut self,
         pause: Duration,
         resync: Duration,
@@ -464,7 +464,7 @@ impl World {
     }
 
     /// Lets a hung disk complete its writes.
-    pub fn unhang(&mut self, n: usize) {
+    pub(crate) fn unhang(&mut self, n: usize) {
         self.sentinels[n].disk_hangs = false;
         for (id, snapshot) in std::mem::take(&mut self.sentinels[n].hung) {
             let life = self.sentinels[n].life;

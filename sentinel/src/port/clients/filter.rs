@@ -5,7 +5,7 @@ use crate::pubsub::SessionId;
 
 /// A client type, as Redis defines it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Type {
+pub(crate) enum Type {
     /// A client without subscriptions.
     Normal,
     /// A client with at least one subscription.
@@ -18,7 +18,7 @@ pub enum Type {
 
 impl Type {
     /// Parses a type name, ignoring case.
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "normal" => Some(Self::Normal),
             "pubsub" => Some(Self::PubSub),
@@ -29,7 +29,7 @@ impl Type {
     }
 
     /// Returns the type of a client.
-    pub fn of(client: &Client) -> Self {
+    pub(crate) fn of(client: &Client) -> Self {
         if client.subscriptions.all() > 0 {
             Self::PubSub
         } else {
@@ -41,7 +41,7 @@ impl Type {
 /// Conditions that a session must all meet.
 #[derive(Debug, Default)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Filter {
+pub(crate) struct Filter {
     pub id: Option<SessionId>,
     /// The address of the peer.
     pub addr: Option<String>,
@@ -57,7 +57,7 @@ pub struct Filter {
 
 impl Filter {
     /// Returns true if a session matches. `own` is the requesting session.
-    pub fn selects(&self, id: SessionId, client: &Client, own: SessionId) -> bool {
+    pub(crate) fn selects(&self, id: SessionId, client: &Client, own: SessionId) -> bool {
         let Self {
             id: wanted,
             addr,

@@ -3,7 +3,7 @@
 
 /// How CLIENT CACHING selects the keys to track.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub enum Choice {
+pub(crate) enum Choice {
     /// All keys are tracked.
     #[default]
     All,
@@ -16,14 +16,14 @@ pub enum Choice {
 /// The argument of the last CLIENT CACHING, valid until the next command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub enum Caching {
+pub(crate) enum Caching {
     Yes,
     No,
 }
 
 /// The tracking options of one session.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Tracking {
+pub(crate) struct Tracking {
     /// The session that would receive invalidations; 0 means this one.
     pub redirect: i64,
     /// BCAST.
@@ -40,7 +40,7 @@ pub struct Tracking {
 
 impl Tracking {
     /// Enables tracking on top of the previous options. An error is the full text of the reply.
-    pub fn turned_on(self, before: Option<&Self>) -> Result<Self, String> {
+    pub(crate) fn turned_on(self, before: Option<&Self>) -> Result<Self, String> {
         if !self.broadcast && !self.prefixes.is_empty() {
             return Err("ERR PREFIX option requires BCAST mode to be enabled".into());
         }
@@ -87,7 +87,7 @@ impl Tracking {
     }
 
     /// Returns the flags of CLIENT TRACKINGINFO.
-    pub fn words(&self) -> Vec<&'static str> {
+    pub(crate) fn words(&self) -> Vec<&'static str> {
         let words = [
             ("on", true),
             ("bcast", self.broadcast),

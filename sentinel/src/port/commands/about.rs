@@ -6,7 +6,7 @@ use codis_core::resp::Value;
 use super::super::render::{bulk, integer};
 use super::super::table::{self, Argument, Spec};
 use super::text;
-use crate::glob;
+use codis_core::glob;
 
 /// Answers a request whose name and arity are already validated.
 pub(super) fn run(args: &[Bytes]) -> Value {

@@ -10,8 +10,8 @@ use super::text;
 use crate::acl::User;
 use crate::random;
 
-pub mod change;
-pub mod file;
+pub(crate) mod change;
+pub(crate) mod file;
 
 /// Answers the subcommands that change no user. The name and arity are already validated.
 pub(super) fn answer(session: &Session, subcommand: &str, args: &[Bytes]) -> Value {

@@ -37,7 +37,7 @@ pub(super) fn run(session: &mut Session, args: &[Bytes]) -> Value {
 /// # Errors
 ///
 /// Returns the error reply, after recording the failure in ACL LOG.
-pub fn authenticate(
+pub(crate) fn authenticate(
     session: &mut Session,
     word: &Bytes,
     user: &Bytes,

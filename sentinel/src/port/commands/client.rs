@@ -17,7 +17,7 @@ mod kill;
 mod tracking;
 
 /// Answers `CLIENT`. The subcommand and arity are already validated.
-pub fn run(session: &mut Session, subcommand: &str, args: &[Bytes]) -> Local {
+pub(crate) fn run(session: &mut Session, subcommand: &str, args: &[Bytes]) -> Local {
     let rest = &args[2..];
     Local::Answer(match (subcommand, rest) {
         ("id", _) => id_value(session.id),
@@ -50,7 +50,7 @@ pub fn run(session: &mut Session, subcommand: &str, args: &[Bytes]) -> Local {
 }
 
 /// Returns a session id as a reply.
-pub fn id_value(id: SessionId) -> Value {
+pub(crate) fn id_value(id: SessionId) -> Value {
     integer(usize::try_from(id).unwrap_or(usize::MAX))
 }
 
@@ -79,7 +79,7 @@ fn own_name(session: &Session) -> Value {
 }
 
 /// Sets the session's name. Spaces are not allowed, because they separate CLIENT LIST fields.
-pub fn set_name(session: &Session, name: &Bytes) -> Value {
+pub(crate) fn set_name(session: &Session, name: &Bytes) -> Value {
     if !name.iter().all(u8::is_ascii_graphic) {
         return error("ERR Client names cannot contain spaces, newlines or special characters.");
     }

@@ -7,8 +7,8 @@ use super::super::render::bulk;
 use super::{Context, Outcome};
 use crate::conf::Globals;
 use crate::conf::server::yes_no;
-use crate::glob;
 use crate::log::Level;
+use codis_core::glob;
 
 const USAGE: &str = "ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> \
 <value> [<param> <value> ...] are supported.";

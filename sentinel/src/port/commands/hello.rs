@@ -22,7 +22,7 @@ struct Greeting {
 
 /// Answers `HELLO`. The arguments are parsed before anything changes, and the protocol changes only
 /// if all options succeed.
-pub fn run(session: &mut Session, args: &[Bytes]) -> Value {
+pub(crate) fn run(session: &mut Session, args: &[Bytes]) -> Value {
     let greeting = match parse(&args[1..]) {
         Ok(greeting) => greeting,
         Err(text) => return Value::error(text.into_bytes()),

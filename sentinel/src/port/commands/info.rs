@@ -93,7 +93,7 @@ fn clients(context: &Context<'_>) -> String {
     if !refusing.is_empty() {
         fields.add(codis_core::voters::REFUSING_FIELD, refusing.join(","));
     }
-    let mut files = crate::tls::certificates().into_iter();
+    let mut files = codis_runtime::tls::certificates().into_iter();
     if let Some(error) = files.find_map(|file| file.reload_error) {
         let error = codis_runtime::http::percent_encoded(&error);
         fields.add(codis_core::probes::RELOAD_ERROR_FIELD, error);

@@ -20,7 +20,7 @@ const NAME_BYTES_MAX: usize = 256;
 
 /// The claims that `CHANGES` repeats for a connection.
 #[derive(Debug, Default)]
-pub struct Standing(codis_sentinel_proto::Standing);
+pub(crate) struct Standing(codis_sentinel_proto::Standing);
 
 pub(super) fn lease(context: &mut Context<'_>, session: SessionId, words: &[String]) -> Outcome {
     let [holder, number, rest @ ..] = words else {

@@ -10,7 +10,7 @@ use super::{about, acl, auth, client, hello};
 
 /// How a session handles a request.
 #[derive(Debug)]
-pub enum Local {
+pub(crate) enum Local {
     /// Send this reply.
     Answer(Value),
     /// Send no reply.
@@ -24,7 +24,7 @@ pub enum Local {
 }
 
 /// Answers a request that [`admit`] accepted, or says who must handle it.
-pub fn run(session: &mut Session, command: &str, args: &[Bytes]) -> Local {
+pub(crate) fn run(session: &mut Session, command: &str, args: &[Bytes]) -> Local {
     let (name, subcommand) = command.split_once('|').unwrap_or((command, ""));
     Local::Answer(match name {
         "ping" => ping(session, args),
@@ -44,7 +44,7 @@ pub fn run(session: &mut Session, command: &str, args: &[Bytes]) -> Local {
 
 /// Checks a request's name, arity and permissions. Returns the full command name
 /// (`command|subcommand`), or the text of the error reply.
-pub fn admit(session: &Session, args: &[Bytes]) -> Result<&'static str, String> {
+pub(crate) fn admit(session: &Session, args: &[Bytes]) -> Result<&'static str, String> {
     const WHILE_SUBSCRIBED: &[&str] = &[
         "ping",
         "psubscribe",

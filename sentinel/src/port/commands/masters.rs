@@ -8,7 +8,7 @@ use codis_sentinel_proto::machine::OrderError;
 
 use super::super::render::{self, bulk};
 use super::{Context, Outcome};
-use crate::glob;
+use codis_core::glob;
 
 pub(super) fn masters(context: &Context<'_>) -> Outcome {
     let names = context.machine.master_names();

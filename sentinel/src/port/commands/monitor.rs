@@ -8,7 +8,7 @@ use codis_sentinel_proto::machine::OrderError;
 
 use super::super::render::integer;
 use super::{Context, NO_SUCH_HOST, Outcome};
-use crate::glob;
+use codis_core::glob;
 
 /// Replies OK once the change is on disk, or with the error.
 fn durable(result: Result<(), OrderError>) -> Outcome {

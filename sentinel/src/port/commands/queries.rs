@@ -64,7 +64,7 @@ pub(super) fn ckquorum(context: &Context<'_>, name: &str) -> Outcome {
 }
 
 /// Returns the text of `CKQUORUM`: `Ok` if the usable sentinels could authorize a failover.
-pub fn quorum_verdict(usable: usize, voters: usize, quorum: u32) -> Result<String, String> {
+pub(crate) fn quorum_verdict(usable: usize, voters: usize, quorum: u32) -> Result<String, String> {
     let mut reasons = Vec::new();
     if usable < usize::try_from(quorum).unwrap_or(usize::MAX) {
         reasons

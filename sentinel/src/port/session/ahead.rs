@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::port::Answer;
 
 /// The most outstanding answers per session.
-pub const LEN_MAX: usize = 1024;
+pub(crate) const LEN_MAX: usize = 1024;
 
 /// The commands that arrive in long pipelines. They neither change nor depend on session state.
 const QUICK: &[&str] = &[
@@ -24,13 +24,13 @@ const QUICK: &[&str] = &[
 ];
 
 /// Returns true if a command may be pipelined.
-pub fn may(command: &str) -> bool {
+pub(crate) fn may(command: &str) -> bool {
     QUICK.contains(&command)
 }
 
 /// Answers in the order of their requests.
 #[derive(Debug, Default)]
-pub struct Ahead(VecDeque<Pending>);
+pub(crate) struct Ahead(VecDeque<Pending>);
 
 #[derive(Debug)]
 enum Pending {
@@ -40,27 +40,27 @@ enum Pending {
 
 impl Ahead {
     /// Returns the number of outstanding answers.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Returns true if no answer is outstanding.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Queues a ready answer behind the outstanding ones.
-    pub fn push(&mut self, answer: Answer) {
+    pub(super) fn push(&mut self, answer: Answer) {
         self.0.push_back(Pending::Ready(answer));
     }
 
     /// Queues a pending answer behind the outstanding ones.
-    pub fn wait_for(&mut self, answer: oneshot::Receiver<Answer>) {
+    pub(crate) fn wait_for(&mut self, answer: oneshot::Receiver<Answer>) {
         self.0.push_back(Pending::Waiting(answer));
     }
 
     /// Waits for the next answer, forever if none is outstanding. This is cancel safe.
-    pub async fn next(&mut self) -> Answer {
+    pub(super) async fn next(&mut self) -> Answer {
         let answer = match self.0.front_mut() {
             None => std::future::pending().await,
             Some(Pending::Ready(_)) => None,
@@ -74,7 +74,7 @@ impl Ahead {
     }
 
     /// Returns the next answer if it is ready.
-    pub fn try_next(&mut self) -> Option<Answer> {
+    pub(crate) fn try_next(&mut self) -> Option<Answer> {
         let answer = match self.0.front_mut()? {
             Pending::Ready(_) => None,
             Pending::Waiting(answer) => match answer.try_recv() {

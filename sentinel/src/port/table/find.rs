@@ -12,7 +12,7 @@ const ECHO_BYTES_MAX: usize = 128;
 /// # Errors
 ///
 /// Returns the text of the error reply, as Redis words it.
-pub fn find(args: &[Bytes]) -> Result<&'static Spec, String> {
+pub(crate) fn find(args: &[Bytes]) -> Result<&'static Spec, String> {
     let spec = resolve(args)?;
     if spec.fits(args.len()) {
         return Ok(spec);
@@ -24,7 +24,7 @@ pub fn find(args: &[Bytes]) -> Result<&'static Spec, String> {
 }
 
 /// Like [`find`], without the arity check.
-pub fn resolve(args: &[Bytes]) -> Result<&'static Spec, String> {
+pub(crate) fn resolve(args: &[Bytes]) -> Result<&'static Spec, String> {
     let name = args.first().map(|name| String::from_utf8_lossy(name));
     let name = name.unwrap_or_default();
     // The `command|subcommand` form is valid in rules and documentation, but not in requests.
@@ -44,7 +44,7 @@ pub fn resolve(args: &[Bytes]) -> Result<&'static Spec, String> {
 }
 
 /// Returns the error for an unknown command.
-pub fn unknown(args: &[Bytes]) -> String {
+pub(crate) fn unknown(args: &[Bytes]) -> String {
     let name = args
         .first()
         .map(|name| echo(name, ECHO_BYTES_MAX))

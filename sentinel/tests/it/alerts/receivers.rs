@@ -12,7 +12,7 @@ use crate::support::own_host;
 /// One request or one mail.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Received {
+pub(super) struct Received {
     /// The request path; for mail, the login and the envelope.
     pub path: String,
     /// The HTTP or mail headers.
@@ -22,26 +22,26 @@ pub struct Received {
 
 impl Received {
     /// Parses the body as JSON.
-    pub fn json(&self) -> Json {
+    pub(super) fn json(&self) -> Json {
         serde_json::from_str(&self.body).unwrap()
     }
 }
 
 /// A server on its own address, which runs until the test program ends.
 #[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct Receiver {
+pub(super) struct Receiver {
     pub addr: String,
     received: Arc<Mutex<Vec<Received>>>,
 }
 
 impl Receiver {
     /// Accepts POST requests. A path that begins with a number is answered with that status.
-    pub fn http() -> Self {
+    pub(super) fn http() -> Self {
         Self::start(read_request)
     }
 
     /// Accepts mail, with or without a login.
-    pub fn smtp() -> Self {
+    pub(super) fn smtp() -> Self {
         Self::start(read_mail)
     }
 
@@ -66,12 +66,12 @@ impl Receiver {
     }
 
     /// Returns everything received, in order.
-    pub fn all(&self) -> Vec<Received> {
+    pub(super) fn all(&self) -> Vec<Received> {
         self.received.lock().unwrap().clone()
     }
 
     /// Returns the requests to one path, in order.
-    pub fn at(&self, path: &str) -> Vec<Received> {
+    pub(super) fn at(&self, path: &str) -> Vec<Received> {
         let mut all = self.all();
         all.retain(|one| one.path == path);
         all

@@ -38,7 +38,7 @@ fn step(name: &str, count: usize) -> Step {
 }
 
 /// Returns the steps of the arity comparison.
-pub fn all() -> Vec<Step> {
+pub(super) fn all() -> Vec<Step> {
     let mut steps = Vec::new();
     for name in COMMANDS.split_ascii_whitespace() {
         // Each argument gets its own reply, and an active subscription restricts later commands.

@@ -24,7 +24,7 @@ const EQUAL: &[&str] = &[
 ];
 
 /// Checks every section, and the combinations of names.
-pub fn check(bed: &Bed) {
+pub(super) fn check(bed: &Bed) {
     let mut pair = Pair::of(bed);
     let mut both = |line: &'static str| {
         pair.say(&script::words(line));

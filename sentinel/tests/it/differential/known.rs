@@ -189,7 +189,7 @@ fn never_reached(reply: &str) -> usize {
 }
 
 /// Returns true if the replies are equal or their difference is known.
-pub fn explains(request: &str, ours: &str, stock: &str) -> bool {
+pub(super) fn explains(request: &str, ours: &str, stock: &str) -> bool {
     ours == stock
         || is_stock_connecting(ours, stock)
         || ALL.iter().any(|known| {
@@ -206,7 +206,7 @@ pub fn explains(request: &str, ours: &str, stock: &str) -> bool {
 }
 
 /// Asserts that each known difference still occurs.
-pub fn assert_used(bed: &Bed) {
+pub(super) fn assert_used(bed: &Bed) {
     let masks = bed.masks();
     let mut pair = Pair::of(bed);
     for known in ALL {

@@ -68,14 +68,14 @@ const CLIENT_FIELDS: &[&str] = &[
 ];
 
 /// The masking rules, with the addresses and ids to replace.
-pub struct Masks {
+pub(super) struct Masks {
     /// Strings and their placeholders.
     replacements: Vec<(String, &'static str)>,
 }
 
 impl Masks {
     /// Rule "address": replaces each sentinel's address and id with a placeholder.
-    pub fn new(sentinels: &[&Sentinel]) -> Self {
+    pub(super) fn new(sentinels: &[&Sentinel]) -> Self {
         // Ours reports version 7.2, whose commands it lists.
         let mut replacements = vec![
             ("7.2.4".to_owned(), "<version>"),
@@ -91,7 +91,7 @@ impl Masks {
     }
 
     /// Returns a reply as text, with the masks applied.
-    pub fn apply(&self, request: &str, value: &Value) -> String {
+    pub(super) fn apply(&self, request: &str, value: &Value) -> String {
         let request = request.to_ascii_lowercase();
         if request.ends_with(" help") && request.matches(' ').count() == 1 {
             return help(value);

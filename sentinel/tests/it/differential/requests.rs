@@ -347,7 +347,7 @@ const PUBSUB: &[(&str, usize)] = &[
 ];
 
 /// Returns the steps of the request comparison.
-pub fn all() -> Vec<Step> {
+pub(super) fn all() -> Vec<Step> {
     let pubsub = PUBSUB.iter().map(|&(line, count)| Step::Say(line, count));
     lines(SESSION)
         .chain(lines(SENTINEL))

@@ -1,7 +1,7 @@
 //! The steps of a comparison script, and the scripts of raw bytes.
 
 /// One step of a script.
-pub enum Step {
+pub(super) enum Step {
     /// A request on the script's connection, and its number of replies.
     Say(&'static str, usize),
     /// Raw bytes on a separate connection, which is then closed.
@@ -9,13 +9,13 @@ pub enum Step {
 }
 
 /// Turns each line into a request with one reply.
-pub fn lines(text: &'static str) -> impl Iterator<Item = Step> {
+pub(super) fn lines(text: &'static str) -> impl Iterator<Item = Step> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.map(|line| Step::Say(line, 1))
 }
 
 /// Splits a line into words; double quotes group a word.
-pub fn words(line: &str) -> Vec<Vec<u8>> {
+pub(super) fn words(line: &str) -> Vec<Vec<u8>> {
     let mut words = Vec::new();
     let mut rest = line.trim();
     while !rest.is_empty() {
@@ -94,7 +94,7 @@ const TEXTS: &[&str] = &[
     "SUBSCRIBE a\r\nCLIENT ID\r\nPING\r\nPING x\r\nUNSUBSCRIBE\r\nPING\r\n",
 ];
 /// Returns steps with inline requests, pipelines and malformed input.
-pub fn bytes() -> Vec<Step> {
+pub(super) fn bytes() -> Vec<Step> {
     let texts = TEXTS.iter().map(|text| text.as_bytes().to_vec());
     let long = [
         [b"PING ".as_slice(), &vec![b'x'; 60_000], b"\r\n"].concat(),

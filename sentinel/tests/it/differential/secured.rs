@@ -39,7 +39,7 @@ const TEXTS: &[&str] = &[
 ];
 
 /// Compares our replies to unauthenticated clients with a stock sentinel's.
-pub fn check() {
+pub(super) fn check() {
     let lines = "requirepass s3cret\n";
     let (ours, stock) = (Sentinel::ours(lines), Sentinel::stock(lines));
     let long = [

@@ -7,13 +7,13 @@ use codis_bed::certs::Authority;
 use tempfile::TempDir;
 
 /// An authority with one certificate for all processes. The certificate names no host.
-pub struct Certs {
+pub(crate) struct Certs {
     dir: TempDir,
 }
 
 impl Certs {
     /// Creates the files.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let certs = Self {
             dir: tempfile::tempdir().unwrap(),
         };
@@ -22,7 +22,7 @@ impl Certs {
     }
 
     /// Replaces all files with those of another authority.
-    pub fn renew(&self) {
+    pub(crate) fn renew(&self) {
         let authority = Authority::new();
         let issued = authority.issue("it", &[]);
         for file in [authority.ca_file(), issued.cert, issued.key] {
@@ -31,12 +31,12 @@ impl Certs {
     }
 
     /// Returns the path of one of the files.
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
     /// Returns the directives that enable these certificates for all connections.
-    pub fn lines(&self) -> String {
+    pub(crate) fn lines(&self) -> String {
         let path = |name| self.path(name).display().to_string();
         format!(
             "tls-replication yes\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n",
@@ -47,13 +47,13 @@ impl Certs {
     }
 
     /// Returns the output of `redis-cli` for a command, using the client certificate.
-    pub fn cli(&self, host: &str, port: u16, line: &str) -> String {
+    pub(crate) fn cli(&self, host: &str, port: u16, line: &str) -> String {
         let (cert, key) = (self.path("it.crt"), self.path("it.key"));
         self.cli_with(host, port, &[("--cert", &cert), ("--key", &key)], line)
     }
 
     /// Like [`Self::cli`], without a client certificate.
-    pub fn cli_anonymous(&self, host: &str, port: u16, line: &str) -> String {
+    pub(crate) fn cli_anonymous(&self, host: &str, port: u16, line: &str) -> String {
         self.cli_with(host, port, &[], line)
     }
 

@@ -10,27 +10,27 @@ use codis_core::resp::Value;
 use super::PATIENCE;
 
 /// A connection to a server or sentinel.
-pub struct Client(plain::Client);
+pub(crate) struct Client(plain::Client);
 
 impl Client {
     /// Connects, if possible.
-    pub fn try_connect(host: &str, port: u16) -> Option<Self> {
+    pub(crate) fn try_connect(host: &str, port: u16) -> Option<Self> {
         let stream = TcpStream::connect((host, port)).ok()?;
         plain::Client::new(stream, Some(PATIENCE)).ok().map(Self)
     }
 
     /// Writes bytes unchanged.
-    pub fn write_raw(&mut self, bytes: &[u8]) {
+    pub(crate) fn write_raw(&mut self, bytes: &[u8]) {
         self.0.send_raw(bytes);
     }
 
     /// Writes a command.
-    pub fn write(&mut self, line: &str) {
+    pub(crate) fn write(&mut self, line: &str) {
         self.0.send(&line.split(' ').collect::<Vec<_>>());
     }
 
     /// Returns the next reply, or `None` if the connection ends or times out.
-    pub fn read(&mut self) -> Option<Value> {
+    pub(crate) fn read(&mut self) -> Option<Value> {
         match self.0.receive() {
             Err(error) if error.kind() == ErrorKind::InvalidData => panic!("{error}"),
             reply => reply.ok(),
@@ -38,23 +38,23 @@ impl Client {
     }
 
     /// Like [`Self::read`], but also returns `None` for bytes that are not RESP.
-    pub fn read_or_end(&mut self) -> Option<Value> {
+    pub(crate) fn read_or_end(&mut self) -> Option<Value> {
         self.0.receive().ok()
     }
 
     /// Sends a command and reads its reply.
-    pub fn call(&mut self, line: &str) -> Value {
+    pub(crate) fn call(&mut self, line: &str) -> Value {
         self.write(line);
         self.read().unwrap_or_else(|| panic!("no reply to {line}"))
     }
 
     /// Sets the reply timeout.
-    pub fn patience(&mut self, patience: Duration) {
+    pub(crate) fn patience(&mut self, patience: Duration) {
         self.0.set_timeout(patience);
     }
 
     /// Subscribes, and waits until that is confirmed.
-    pub fn subscribe(&mut self, channels: &str) {
+    pub(crate) fn subscribe(&mut self, channels: &str) {
         self.write(&format!("SUBSCRIBE {channels}"));
         for _ in channels.split(' ') {
             self.read().unwrap();
@@ -62,7 +62,7 @@ impl Client {
     }
 
     /// Returns the channel and payload of the next message.
-    pub fn message(&mut self) -> Option<(String, String)> {
+    pub(crate) fn message(&mut self) -> Option<(String, String)> {
         let value = self.read()?;
         let parts = value.as_array()?;
         let text = |index: usize| Some(parts.get(index)?.as_str()?.to_owned());
@@ -72,7 +72,7 @@ impl Client {
 
 /// Formats a reply for comparison: strings unchanged, and each aggregate type with its own
 /// brackets.
-pub fn show(value: &Value) -> String {
+pub(crate) fn show(value: &Value) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let list = |values: &[Value]| values.iter().map(show).collect::<Vec<_>>().join(", ");
     match value {
@@ -103,7 +103,7 @@ pub fn show(value: &Value) -> String {
 }
 
 /// Returns a field of a map, or of a flat array of names and values.
-pub fn field(map: &Value, name: &str) -> Option<String> {
+pub(crate) fn field(map: &Value, name: &str) -> Option<String> {
     if let Some(pairs) = map.as_map() {
         let pair = pairs.iter().find(|(key, _)| key.as_str() == Some(name))?;
         return Some(pair.1.as_str()?.to_owned());

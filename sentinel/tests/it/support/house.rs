@@ -9,13 +9,13 @@ use tempfile::TempDir;
 use super::{Process, script};
 
 /// A private hosts file for the programs that are started through it.
-pub struct House {
+pub(crate) struct House {
     dir: TempDir,
 }
 
 impl House {
     /// Creates an empty hosts file.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         need::mounts();
         let house = Self {
             dir: tempfile::tempdir().unwrap(),
@@ -30,7 +30,7 @@ impl House {
     }
 
     /// Replaces the entries with these names and IP addresses.
-    pub fn names(&self, names: &[(&str, &str)]) {
+    pub(crate) fn names(&self, names: &[(&str, &str)]) {
         let line = |(name, ip): &(&str, &str)| format!("{ip} {name}\n");
         let text: String = names.iter().map(line).collect();
         // Write in place: the bind mount refers to the inode, not the path.
@@ -38,12 +38,12 @@ impl House {
     }
 
     /// Returns a wrapper that starts `program` with this hosts file.
-    pub fn program(&self, name: &str, program: &Path) -> PathBuf {
+    pub(crate) fn program(&self, name: &str, program: &Path) -> PathBuf {
         self.wrap(name, program, "hosts")
     }
 
     /// Like [`Self::program`], with a resolver that hangs.
-    pub fn program_that_hangs(&self, name: &str, program: &Path) -> PathBuf {
+    pub(crate) fn program_that_hangs(&self, name: &str, program: &Path) -> PathBuf {
         self.wrap(name, program, "fifo")
     }
 
@@ -63,7 +63,7 @@ impl House {
     }
 
     /// Makes the resolver of a running program hang.
-    pub fn hang(&self, process: &Process) {
+    pub(crate) fn hang(&self, process: &Process) {
         let pid = process.pid().to_string();
         let hung = self.dir.path().join("fifo");
         let mut command = Command::new("nsenter");

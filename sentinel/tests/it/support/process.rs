@@ -12,14 +12,14 @@ use super::client::{field, show};
 use super::{Client, free_port, own_host, wait_for};
 
 /// Starts a program; its output goes to a file.
-pub fn start(program: &Path, args: &[&str], output: &Path) -> Process {
+pub(crate) fn start(program: &Path, args: &[&str], output: &Path) -> Process {
     let mut command = Command::new(program);
     command.args(args);
     Process::start(command, output)
 }
 
 /// A Redis server process on its own loopback address.
-pub struct Server {
+pub(crate) struct Server {
     pub host: String,
     pub port: u16,
     pub process: Process,
@@ -30,7 +30,7 @@ pub struct Server {
 
 impl Server {
     /// The common settings. They are in a file, so that CONFIG REWRITE works as in production.
-    pub fn spec(program: &Path, dir: &Path, host: &str, port: u16) -> Spec {
+    pub(crate) fn spec(program: &Path, dir: &Path, host: &str, port: u16) -> Spec {
         Spec::server(program, dir, &Addr::new(host, port))
             .unprotected()
             .in_memory()
@@ -39,24 +39,24 @@ impl Server {
     }
 
     /// Starts an empty server.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::with("")
     }
 
     /// Starts a server with these lines in its config file. A password, if any, must be `secret`.
-    pub fn with(lines: &str) -> Self {
+    pub(crate) fn with(lines: &str) -> Self {
         Self::run_by(Path::new("redis-server"), lines)
     }
 
     /// Starts a server through `program`, which may be a wrapper.
-    pub fn run_by(program: &Path, lines: &str) -> Self {
+    pub(crate) fn run_by(program: &Path, lines: &str) -> Self {
         let host = own_host();
         let port = free_port(&host);
         Self::at(program, host, port, lines)
     }
 
     /// Like [`Self::run_by`], at a given address.
-    pub fn at(program: &Path, host: String, port: u16, lines: &str) -> Self {
+    pub(crate) fn at(program: &Path, host: String, port: u16, lines: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let spec = Self::spec(program, dir.path(), &host, port).lines(lines);
         Self {
@@ -70,7 +70,7 @@ impl Server {
     }
 
     /// Starts a replica of `master`, and waits until it is in sync.
-    pub fn replica_of(master: &Self) -> Self {
+    pub(crate) fn replica_of(master: &Self) -> Self {
         let replica = Self::with(&master.lines);
         let order = format!("REPLICAOF {} {}", master.host, master.port);
         assert_eq!(show(&replica.client().call(&order)), "+OK");
@@ -81,12 +81,12 @@ impl Server {
     }
 
     /// Restarts the server after it was killed.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.process = self.spec.up_blocking();
     }
 
     /// Opens a connection, authenticated if needed.
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.try_client().unwrap()
     }
 
@@ -101,7 +101,7 @@ impl Server {
 
     /// Sends an idempotent command. It is retried if a sentinel that reconfigures the server closes
     /// the connection.
-    pub fn call(&self, line: &str) -> Value {
+    pub(crate) fn call(&self, line: &str) -> Value {
         let mut reply = None;
         wait_for("a server replies", || {
             reply = self.try_client().and_then(|mut client| {
@@ -114,19 +114,19 @@ impl Server {
     }
 
     /// Returns `master` or `slave`.
-    pub fn role(&self) -> String {
+    pub(crate) fn role(&self) -> String {
         let role = self.call("ROLE");
         role.as_array().unwrap()[0].as_str().unwrap().to_owned()
     }
 
     /// Returns `host port`, as in events.
-    pub fn words(&self) -> String {
+    pub(crate) fn words(&self) -> String {
         format!("{} {}", self.host, self.port)
     }
 }
 
 /// A sentinel, ours or a stock one.
-pub struct Sentinel {
+pub(crate) struct Sentinel {
     pub host: String,
     pub port: u16,
     pub process: Process,
@@ -140,33 +140,33 @@ pub struct Sentinel {
 
 impl Sentinel {
     /// Starts one of ours with these lines in its config file.
-    pub fn ours(lines: &str) -> Self {
+    pub(crate) fn ours(lines: &str) -> Self {
         Self::with(Self::our_program(), lines, &[])
     }
 
     /// Starts one of ours with its config file under `place`.
-    pub fn ours_in(place: &Path, lines: &str) -> Self {
+    pub(crate) fn ours_in(place: &Path, lines: &str) -> Self {
         let dir = tempfile::tempdir_in(place).unwrap();
         Self::at(dir, Self::our_program(), lines, &[])
     }
 
     /// Starts one of ours with `--state-dir`.
-    pub fn ours_with_state_dir(lines: &str) -> Self {
+    pub(crate) fn ours_with_state_dir(lines: &str) -> Self {
         Self::with(Self::our_program(), lines, &["--state-dir"])
     }
 
     /// Starts a stock one.
-    pub fn stock(lines: &str) -> Self {
+    pub(crate) fn stock(lines: &str) -> Self {
         Self::with(PathBuf::from("redis-sentinel"), lines, &[])
     }
 
     /// Starts a sentinel through `program`, which may be a wrapper.
-    pub fn run_by(program: &Path, lines: &str) -> Self {
+    pub(crate) fn run_by(program: &Path, lines: &str) -> Self {
         Self::with(program.to_owned(), lines, &[])
     }
 
     /// Returns the path of the `codis-sentinel` binary.
-    pub fn our_program() -> PathBuf {
+    pub(crate) fn our_program() -> PathBuf {
         PathBuf::from(env!("CARGO_BIN_EXE_codis-sentinel"))
     }
 
@@ -197,26 +197,26 @@ impl Sentinel {
     }
 
     /// Restarts the sentinel after it has exited.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         assert!(self.spec.config_file().unwrap().exists(), "no config file");
         self.process = self.spec.up_blocking();
     }
 
     /// Starts a second one on the same files, which must refuse to start; returns its output.
-    pub fn refused(&self) -> String {
+    pub(crate) fn refused(&self) -> String {
         let mut second = Process::start(self.spec.command(), &self.logs.path().join("refused"));
         assert_eq!(second.wait().code(), Some(1));
         second.log()
     }
 
     /// Lets another program take over the same config file.
-    pub fn restart_as(&mut self, program: PathBuf) {
+    pub(crate) fn restart_as(&mut self, program: PathBuf) {
         self.spec = self.spec.clone().program(program);
         self.restart();
     }
 
     /// Opens a connection, authenticated if needed.
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         let mut client = Client::try_connect(&self.host, self.port)
             .unwrap_or_else(|| panic!("no connection; log:\n{}", self.log()));
         if self.secret {
@@ -226,17 +226,17 @@ impl Sentinel {
     }
 
     /// Sends one command.
-    pub fn call(&self, line: &str) -> Value {
+    pub(crate) fn call(&self, line: &str) -> Value {
         self.client().call(line)
     }
 
     /// Returns a field of `SENTINEL MASTER m`.
-    pub fn master_field(&self, name: &str) -> String {
+    pub(crate) fn master_field(&self, name: &str) -> String {
         field(&self.call("SENTINEL MASTER m"), name).unwrap_or_default()
     }
 
     /// Returns `host port` of the master `m`.
-    pub fn master(&self) -> String {
+    pub(crate) fn master(&self) -> String {
         let addr = self.call("SENTINEL GET-MASTER-ADDR-BY-NAME m");
         let parts: Vec<String> = addr
             .as_array()
@@ -248,18 +248,18 @@ impl Sentinel {
     }
 
     /// Returns the text of its config file.
-    pub fn config(&self) -> String {
+    pub(crate) fn config(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("sentinel.conf")).unwrap()
     }
 
     /// Returns the text of its log.
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         self.process.log()
     }
 
     /// Waits for `text` in the log. A separate thread writes the log, so replies may arrive
     /// earlier.
-    pub fn wait_for_log(&self, text: &str) {
+    pub(crate) fn wait_for_log(&self, text: &str) {
         wait_for(&format!("the log has `{text}`"), || {
             self.log().contains(text)
         });

@@ -9,25 +9,25 @@ const FAILOVER_TIMEOUT_MILLIS: u32 = 15_000;
 
 /// Which implementation a sentinel runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     Ours,
     Stock,
 }
 
 /// The servers and sentinels of one monitored master.
-pub struct Quorum {
+pub(crate) struct Quorum {
     pub servers: Vec<Server>,
     pub sentinels: Vec<Sentinel>,
 }
 
 impl Quorum {
     /// Starts a quorum, and waits until discovery is complete. The first server is the master `m`.
-    pub fn start(kinds: &[Kind], replicas: usize, lines: &str) -> Self {
+    pub(crate) fn start(kinds: &[Kind], replicas: usize, lines: &str) -> Self {
         Self::with(Server::start(), kinds, replicas, lines)
     }
 
     /// Like [`Self::start`], with a given master.
-    pub fn with(master: Server, kinds: &[Kind], replicas: usize, lines: &str) -> Self {
+    pub(crate) fn with(master: Server, kinds: &[Kind], replicas: usize, lines: &str) -> Self {
         // A stock sentinel connects to a new master up to 1 s after a failover. With a down-after
         // of 1 s, it would sometimes replace that master too.
         let has_stock = kinds.iter().any(|kind| matches!(kind, Kind::Stock));
@@ -55,7 +55,7 @@ impl Quorum {
     }
 
     /// Waits until every sentinel knows all peers and replicas.
-    pub fn wait_until_complete(&self) {
+    pub(crate) fn wait_until_complete(&self) {
         let peers = (self.sentinels.len() - 1).to_string();
         let replicas = (self.servers.len() - 1).to_string();
         for sentinel in &self.sentinels {
@@ -80,7 +80,7 @@ impl Quorum {
 
     /// Waits until all sentinels report a surviving server as master, and it has that role. Returns
     /// its index and the time taken.
-    pub fn wait_for_switch(&self, from: usize) -> (usize, Duration) {
+    pub(crate) fn wait_for_switch(&self, from: usize) -> (usize, Duration) {
         let begin = Instant::now();
         let old = self.servers[from].words();
         let mut new = old.clone();

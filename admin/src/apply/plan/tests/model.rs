@@ -8,7 +8,7 @@ use crate::apply::state::{Answer, Group, Info, Slot, State};
 use crate::apply::step::{self, Blocker, Step};
 
 /// Returns a product without records.
-pub fn empty() -> State {
+pub(crate) fn empty() -> State {
     State {
         slots: vec![Slot::default(); SLOTS],
         ..State::default()
@@ -16,7 +16,7 @@ pub fn empty() -> State {
 }
 
 /// Starts the listed processes that have never run.
-pub fn start(state: &mut State, wanted: &Description) {
+pub(crate) fn start(state: &mut State, wanted: &Description) {
     let listed = wanted.groups.values().chain(&wanted.sentinels);
     for addr in listed.chain(&wanted.spares).flatten() {
         let info = Info {
@@ -30,19 +30,19 @@ pub fn start(state: &mut State, wanted: &Description) {
     }
 }
 
-pub fn info<'a>(state: &'a mut State, addr: &str) -> &'a mut Info {
+pub(crate) fn info<'a>(state: &'a mut State, addr: &str) -> &'a mut Info {
     match state.answers.get_mut(addr) {
         Some(Answer::Up(info)) => info,
         other => panic!("{addr}: {other:?}"),
     }
 }
 
-pub fn record(state: &mut State, group: u32) -> &mut Group {
+pub(crate) fn record(state: &mut State, group: u32) -> &mut Group {
     state.groups.get_mut(&group).unwrap()
 }
 
 /// Makes `server` the master, and all other servers of the group its replicas.
-pub fn promote(state: &mut State, group: u32, server: &str) {
+pub(crate) fn promote(state: &mut State, group: u32, server: &str) {
     record(state, group).servers.sort_by_key(|it| it != server);
     for addr in state.servers(group).to_vec() {
         let info = info(state, &addr);
@@ -51,14 +51,14 @@ pub fn promote(state: &mut State, group: u32, server: &str) {
     }
 }
 
-pub fn end_migrations(state: &mut State) {
+pub(crate) fn end_migrations(state: &mut State) {
     for slot in &mut state.slots {
         slot.owner = slot.target.take().unwrap_or(slot.owner);
     }
 }
 
 /// Plans and executes all steps.
-pub fn apply(state: &mut State, wanted: &Description, may: Permits) {
+pub(crate) fn apply(state: &mut State, wanted: &Description, may: Permits) {
     let plan = plan(wanted, state, may);
     assert!(
         plan.refusals.is_empty() && plan.waits.is_empty(),
@@ -69,7 +69,7 @@ pub fn apply(state: &mut State, wanted: &Description, may: Permits) {
     }
 }
 
-pub fn execute(state: &mut State, wanted: &Description, may: Permits, step: &Step) {
+pub(crate) fn execute(state: &mut State, wanted: &Description, may: Permits, step: &Step) {
     if step.blocker(wanted, state, may) == Some(Blocker::Migrations) {
         end_migrations(state);
     }

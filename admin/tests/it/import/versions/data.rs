@@ -3,7 +3,7 @@
 use codis_bed::plain::Server;
 
 /// Runs a command whose words are separated by spaces. A tab stands for a space within a word.
-pub fn run(server: &Server, command: &str) {
+pub(crate) fn run(server: &Server, command: &str) {
     let words: Vec<String> = command.split(' ').map(|it| it.replace('\t', " ")).collect();
     let reply = server.run(&words.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(reply.as_error(), None, "{command}");
@@ -42,7 +42,7 @@ redis.call('RPUSH', 'list:3', 'other', 'database')
 ";
 
 /// Fills a server. With `field_ttls`, some fields of its hashes expire.
-pub fn fill(server: &Server, field_ttls: bool) {
+pub(crate) fn fill(server: &Server, field_ttls: bool) {
     assert_eq!(server.run(&["EVAL", COLLECTIONS, "0"]).as_error(), None);
     for size in [3, 600, 12000] {
         let stream = format!("stream:{size}");
@@ -76,7 +76,7 @@ pub fn fill(server: &Server, field_ttls: bool) {
 }
 
 /// Returns one round of writes. Some are commands or options that only newer servers have.
-pub fn writes(n: u32, field_ttls: bool) -> Vec<String> {
+pub(crate) fn writes(n: u32, field_ttls: bool) -> Vec<String> {
     let mut commands = vec![
         format!("SET written:{} {n} EX 9000", n % 7),
         format!("SET counter {n} IFEQ {}", n - 1),

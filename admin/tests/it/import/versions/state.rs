@@ -11,7 +11,7 @@ const TIME_MAX: i64 = 20_000;
 
 /// One key.
 #[derive(Default)]
-pub struct Key {
+pub(crate) struct Key {
     /// The type and the value.
     rows: Vec<String>,
     /// When the key and its fields expire, and when entries were delivered.
@@ -21,7 +21,7 @@ pub struct Key {
 }
 
 /// All keys, by database and name.
-pub struct State {
+pub(crate) struct State {
     keys: BTreeMap<String, Key>,
     has_counters: bool,
 }
@@ -62,7 +62,7 @@ fn now() -> i64 {
     since.as_millis().try_into().unwrap()
 }
 
-pub fn read(server: &Server) -> State {
+pub(crate) fn read(server: &Server) -> State {
     let (mut client, mut keys) = (server.client(), BTreeMap::new());
     for db in 0..16 {
         client.run(&["SELECT", &db.to_string()]);
@@ -167,7 +167,7 @@ impl Key {
 }
 
 /// Fails at the first difference.
-pub fn assert_equal(source: &State, target: &State) {
+pub(crate) fn assert_equal(source: &State, target: &State) {
     for (one, other) in [(source, target), (target, source)] {
         let only = one.keys.keys().find(|it| !other.keys.contains_key(*it));
         assert_eq!(only, None, "a key at only one server");

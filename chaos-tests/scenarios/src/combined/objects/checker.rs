@@ -29,7 +29,7 @@ const SHOWN: usize = 16;
 
 /// The time in which a group lost its master.
 #[derive(Clone, Copy, Debug)]
-pub struct Failover {
+pub(crate) struct Failover {
     pub group: u32,
     /// The start of the fault.
     pub from: Instant,
@@ -38,7 +38,7 @@ pub struct Failover {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Finding {
+pub(crate) enum Finding {
     Linearizable,
     /// No order fits. The search did not get beyond the event with the index `reached`.
     Violation {
@@ -49,7 +49,7 @@ pub enum Finding {
 }
 
 /// Checks `events`, which are ordered by their start.
-pub fn check(events: &[Event], failovers: &[Failover]) -> Finding {
+pub(crate) fn check(events: &[Event], failovers: &[Failover]) -> Finding {
     check_within(STEPS_MAX, events, failovers)
 }
 
@@ -95,7 +95,7 @@ pub(super) fn check_within(steps: u64, events: &[Event], failovers: &[Failover])
 }
 
 /// Returns the events that explain a violation: the last ones, and those that were still open.
-pub fn excerpt(events: &[Event], reached: usize) -> impl Iterator<Item = &Event> {
+pub(crate) fn excerpt(events: &[Event], reached: usize) -> impl Iterator<Item = &Event> {
     let first = reached.saturating_sub(SHOWN);
     let is_shown = move |it: &&Event| it.reply.is_none() || it.done >= events[first].sent;
     events[..=reached].iter().filter(is_shown)

@@ -28,7 +28,7 @@ const MARK: &str = "mark-";
 
 /// What crashes, and in which state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Crash {
+pub(crate) enum Crash {
     /// All hosts, during writes.
     Busy,
     /// All hosts, during writes with `appendfsync everysec`, which costs the ends of their files.
@@ -47,7 +47,7 @@ pub enum Crash {
 }
 
 impl Crash {
-    pub const fn draw(seed: u64) -> (Self, &'static str) {
+    pub(crate) const fn draw(seed: u64) -> (Self, &'static str) {
         match seed % 7 {
             1 => (Self::Busy, "all hosts crash during synced writes"),
             2 => (Self::LostEnds, "all hosts crash during writes"),

@@ -9,18 +9,18 @@ use codis_peers::load::{self, History, LaneKind, Op, checker};
 use crate::combined::{Outcome, Verdict};
 
 /// The final content of each list, by its key.
-pub type Lists = BTreeMap<String, Vec<u64>>;
+pub(crate) type Lists = BTreeMap<String, Vec<u64>>;
 
 /// The writes that a takeover may lose.
 #[derive(Debug)]
-pub struct Window {
+pub(crate) struct Window {
     /// By lane, the time that the takeover has reported.
     pub since: BTreeMap<u32, Instant>,
     /// When its command began.
     pub until: Instant,
 }
 
-pub const fn verdict(acknowledged: u64, lost: u64) -> Verdict {
+pub(crate) const fn verdict(acknowledged: u64, lost: u64) -> Verdict {
     Verdict {
         outcome: match lost {
             0 => Outcome::NoLoss,
@@ -37,7 +37,7 @@ pub const fn verdict(acknowledged: u64, lost: u64) -> Verdict {
 }
 
 /// Adds the broken promises to `broken`. Without a window, no write may be lost.
-pub fn check(
+pub(crate) fn check(
     (history, lists): &(History, Lists),
     window: Option<&Window>,
     broken: &mut Vec<String>,
@@ -68,7 +68,7 @@ pub fn check(
 }
 
 /// Returns how long after `from` each writer through `proxy` had a new write acknowledged.
-pub fn served_after(history: &History, proxy: &Addr, from: Instant) -> Option<Duration> {
+pub(crate) fn served_after(history: &History, proxy: &Addr, from: Instant) -> Option<Duration> {
     let is_served = |op: &&Op| matches!(op.outcome, load::Outcome::Written(_)) && op.done >= from;
     let lanes = history.lanes.iter();
     let mut writers = lanes.filter(|(it, _)| it.proxy == *proxy && it.kind != LaneKind::Reader);

@@ -35,7 +35,7 @@ const STORED_KEYS: usize = 3000;
 
 /// How the west is lost.
 #[derive(Clone, Debug)]
-pub struct Loss {
+pub(crate) struct Loss {
     /// It keeps running and keeps its clients, but reaches no other place.
     is_cut_off: bool,
     /// For this long before, only the link between the sites is down.
@@ -45,7 +45,7 @@ pub struct Loss {
 }
 
 impl Loss {
-    pub fn draw(seed: u64) -> Self {
+    pub(crate) fn draw(seed: u64) -> Self {
         let mut rng = SplitMix64::new(seed);
         let moved = rng.below(MOVED_MAX) as usize;
         let delay = Duration::from_millis(rng.below(400));

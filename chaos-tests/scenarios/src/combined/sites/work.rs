@@ -28,7 +28,7 @@ const STEPS: [&str; 5] = [
 
 /// The state of the standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standby {
+pub(crate) enum Standby {
     Healthy,
     Off,
     /// Its replicas of group 1 are in a full sync that fills the link.
@@ -36,7 +36,7 @@ pub enum Standby {
 }
 
 impl Standby {
-    pub const fn draw(seed: u64) -> (Self, &'static str) {
+    pub(crate) const fn draw(seed: u64) -> (Self, &'static str) {
         match seed % 3 {
             1 => (Self::Healthy, "the standby is healthy"),
             2 => (Self::Off, "the standby is off"),

@@ -11,9 +11,9 @@ const ROUND_EVERY: Duration = Duration::from_secs(1);
 const PLACEHOLDERS: [&str; 5] = ["HOST", "PORT", "BYTES", "COUNT", "GROUP"];
 
 /// One look at the status, with its commands.
-pub type Round = JoinHandle<Vec<Followed>>;
+pub(crate) type Round = JoinHandle<Vec<Followed>>;
 
-pub struct Followed {
+pub(crate) struct Followed {
     line: String,
     /// The groups in which the command accepted a loss that its advice announced.
     accepted: Vec<u32>,

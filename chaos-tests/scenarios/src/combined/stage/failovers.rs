@@ -12,7 +12,7 @@ use crate::combined::objects::Failover;
 
 type Records = BTreeMap<u32, Topology>;
 
-pub struct Failovers {
+pub(crate) struct Failovers {
     pub seen: Vec<Failover>,
     layout: Layout,
     query: JoinHandle<Records>,
@@ -29,7 +29,7 @@ fn query(layout: Layout) -> JoinHandle<Records> {
 }
 
 impl Failovers {
-    pub fn watch(layout: &Layout) -> Self {
+    pub(super) fn watch(layout: &Layout) -> Self {
         Self {
             seen: Vec::new(),
             layout: layout.clone(),
@@ -39,18 +39,18 @@ impl Failovers {
         }
     }
 
-    pub fn begin_fault(&mut self) {
+    pub(crate) fn begin_fault(&mut self) {
         self.faults_began.get_or_insert_with(Instant::now);
     }
 
     /// Records that the cluster is redundant again, with these masters.
-    pub fn end_faults(&mut self, records: Records) {
+    pub(crate) fn end_faults(&mut self, records: Records) {
         self.compare(records);
         self.faults_began = None;
     }
 
     /// Takes the result of the last query, if it has ended, and starts the next one.
-    pub async fn poll(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn poll(&mut self) -> anyhow::Result<()> {
         if self.query.is_finished() {
             let done = std::mem::replace(&mut self.query, query(self.layout.clone()));
             self.compare(done.await?);

@@ -15,14 +15,14 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(250);
 const PERCENT_MIN: f64 = 99.0;
 
 /// Adds up the time for which each group has no member, or no sentinel answers.
-pub struct Meter {
+pub(crate) struct Meter {
     began: Instant,
     stop: oneshot::Sender<()>,
     task: JoinHandle<BTreeMap<u32, Duration>>,
 }
 
 impl Meter {
-    pub fn start(layout: &Layout) -> Self {
+    pub(super) fn start(layout: &Layout) -> Self {
         let (layout, began) = (layout.clone(), Instant::now());
         let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {

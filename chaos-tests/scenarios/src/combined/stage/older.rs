@@ -26,7 +26,7 @@ const OUTDATED_FOR: Duration = Duration::from_secs(3);
 const READ_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
-pub struct Older {
+pub(crate) struct Older {
     pub advice: Option<Round>,
     /// The last acknowledged writes of each group at its last crash.
     crashes: BTreeMap<u32, Vec<u64>>,

@@ -41,7 +41,7 @@ const TABLE: &str = "add table ip orders
     add chain ip orders relays { type nat hook prerouting priority -100; }";
 
 #[derive(Default)]
-pub struct Orders {
+pub(crate) struct Orders {
     /// By the address of their target.
     relays: BTreeMap<Addr, Relay>,
     caught: Option<Caught>,
@@ -57,7 +57,7 @@ struct Caught {
 
 impl Orders {
     /// Checks [`Action::LimitDelay`].
-    pub fn check_delay(&self, history: &History, facts: &mut Facts) {
+    pub(crate) fn check_delay(&self, history: &History, facts: &mut Facts) {
         let Some((from, limit)) = self.delay_max else {
             return;
         };

@@ -22,7 +22,7 @@ const DELETE_EVERY: Duration = Duration::from_millis(5);
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// Each client returns its keys, and the number of its acknowledged deletions.
-pub type Deletions = JoinSet<(Vec<String>, usize)>;
+pub(crate) type Deletions = JoinSet<(Vec<String>, usize)>;
 
 fn count_present(session: &mut Session, keys: &[String]) -> anyhow::Result<usize> {
     let words = Vec::from_iter(

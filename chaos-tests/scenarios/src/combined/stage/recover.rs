@@ -29,7 +29,7 @@ const CLEAN_MAX: Duration = Duration::from_secs(30);
 const REPORT_MAX: Duration = Duration::from_secs(10);
 
 impl Stage<'_> {
-    pub async fn finish(mut self, script: &Script) -> anyhow::Result<Verdict> {
+    pub(crate) async fn finish(mut self, script: &Script) -> anyhow::Result<Verdict> {
         self.check_members().await?;
         self.end_silence()?;
         for (fault, _) in self.active.clone() {

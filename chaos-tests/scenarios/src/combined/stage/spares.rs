@@ -26,7 +26,7 @@ const TORN_MAX: usize = 1024;
 type Checked<T = ()> = Result<T, String>;
 
 #[derive(Default)]
-pub struct Spares {
+pub(crate) struct Spares {
     has_zones: bool,
     /// The time of the last command in the audit log.
     set_up_at: String,

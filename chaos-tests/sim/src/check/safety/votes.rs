@@ -12,12 +12,12 @@ use crate::moment::Moment;
 
 impl Safety {
     /// A dashboard sets the number of sentinels on record. A leader needs a majority of them.
-    pub fn on_count(&mut self, who: usize, group: usize, count: u32) {
+    pub(crate) fn on_count(&mut self, who: usize, group: usize, count: u32) {
         self.watched[who].counts.insert(group, count);
     }
 
     /// The last epoch of a group in which a candidate had enough votes.
-    pub fn last_led(&self, group: usize) -> Option<Epoch> {
+    pub(crate) fn last_led(&self, group: usize) -> Option<Epoch> {
         let won = self
             .votes
             .iter()
@@ -45,7 +45,7 @@ impl Safety {
     }
 
     /// A sentinel answers a peer.
-    pub fn on_answer(
+    pub(crate) fn on_answer(
         &mut self,
         at: Moment,
         who: usize,
@@ -164,7 +164,7 @@ impl Safety {
 
     /// Returns the number of epochs that a stock sentinel claimed without enough votes, or assigned
     /// to a second address.
-    pub fn forked(&self) -> u64 {
+    pub(crate) fn forked(&self) -> u64 {
         self.forked.len() as u64
     }
 }

@@ -17,16 +17,16 @@ struct State {
 }
 
 /// Its task ends with the test's runtime.
-pub struct Watch(Arc<Mutex<State>>);
+pub(super) struct Watch(Arc<Mutex<State>>);
 
 impl Watch {
-    pub fn start(sentinels: [Addr; 3]) -> Self {
+    pub(super) fn start(sentinels: [Addr; 3]) -> Self {
         let state = Arc::<Mutex<State>>::default();
         tokio::spawn(watch(sentinels, state.clone()));
         Self(state)
     }
 
-    pub fn set_syncing(&self, server: &str, should_sync: bool) {
+    pub(super) fn set_syncing(&self, server: &str, should_sync: bool) {
         let syncing = &mut self.0.lock().unwrap().syncing;
         match should_sync {
             true => syncing.insert(server.to_owned()),
@@ -34,7 +34,7 @@ impl Watch {
         };
     }
 
-    pub fn gaps(&self) -> Vec<String> {
+    pub(super) fn gaps(&self) -> Vec<String> {
         Vec::from_iter(self.0.lock().unwrap().gaps.clone())
     }
 }
@@ -54,7 +54,7 @@ async fn watch(sentinels: [Addr; 3], state: Arc<Mutex<State>>) {
 }
 
 /// Returns whether a master has `appendfsync always`; `None` for a replica, or without an answer.
-pub async fn syncs(server: &Addr) -> Option<bool> {
+pub(super) async fn syncs(server: &Addr) -> Option<bool> {
     let reply = query::ask(server, &["CONFIG", "GET", "appendfsync"]).await;
     let (_, value): (String, String) = redis::from_redis_value(reply.ok()?).ok()?;
     let info = query::info(server, "replication").await.ok()?;

@@ -10,7 +10,7 @@ use super::{Audit, CALL_MAX, Job, Results, Scope, ServerCall, Step, server_call}
 use crate::sentinels::watchlist::Fields;
 
 /// Refuses a candidate that has never been linked if another replica has.
-pub struct Check {
+pub(crate) struct Check {
     audit: Audit,
     group: u32,
     candidate: String,
@@ -18,7 +18,7 @@ pub struct Check {
 }
 
 impl Check {
-    pub const fn new(audit: Audit, group: u32, candidate: String) -> Self {
+    pub(super) const fn new(audit: Audit, group: u32, candidate: String) -> Self {
         Self {
             audit,
             group,

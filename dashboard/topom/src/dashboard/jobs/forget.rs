@@ -45,7 +45,7 @@ enum State {
 }
 
 #[derive(Default)]
-pub struct Forget {
+pub(super) struct Forget {
     state: State,
     queue: VecDeque<u32>,
     /// Since when the sentinels list a replica that is gone, by group.

@@ -53,7 +53,7 @@ enum Stage {
     Restoring(Outcome),
 }
 
-pub struct HandOver {
+pub(super) struct HandOver {
     audit: Audit,
     group: u32,
     candidate: String,
@@ -65,7 +65,13 @@ pub struct HandOver {
 }
 
 impl HandOver {
-    pub fn new(now: Time, audit: Audit, group: u32, candidate: String, silent: Silent) -> Self {
+    pub(super) fn new(
+        now: Time,
+        audit: Audit,
+        group: u32,
+        candidate: String,
+        silent: Silent,
+    ) -> Self {
         Self {
             audit,
             group,

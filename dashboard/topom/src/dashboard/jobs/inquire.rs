@@ -3,13 +3,13 @@
 use super::{Answer, Call, Job, Results, Scope, Step};
 use crate::groups::inquiry::{Effect, Inquiry, ServerState, Silent};
 
-pub struct Inquire {
+pub(crate) struct Inquire {
     inquiry: Inquiry,
     master: String,
 }
 
 impl Inquire {
-    pub fn new(candidate: &str, master: &str, silent: Silent) -> Self {
+    pub(super) fn new(candidate: &str, master: &str, silent: Silent) -> Self {
         Self {
             inquiry: Inquiry::fits(candidate, master, silent),
             master: master.to_owned(),

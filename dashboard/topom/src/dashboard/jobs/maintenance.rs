@@ -26,7 +26,7 @@ enum State {
 /// Removes pauses that have ended, and acknowledgements whose finding is gone in two consecutive
 /// checks.
 #[derive(Default)]
-pub struct Expire {
+pub(crate) struct Expire {
     state: State,
     was_gone: BTreeSet<String>,
 }
@@ -68,7 +68,7 @@ impl Job for Expire {
 }
 
 /// Waits until all sentinels report the end of a pause.
-pub struct Confirm {
+pub(super) struct Confirm {
     audit: Audit,
     group: u32,
     until: i64,
@@ -76,7 +76,7 @@ pub struct Confirm {
 }
 
 impl Confirm {
-    pub const fn new(audit: Audit, group: u32, until: i64) -> Self {
+    pub(super) const fn new(audit: Audit, group: u32, until: i64) -> Self {
         Self {
             audit,
             group,

@@ -47,7 +47,7 @@ enum State {
     Noting(Vec<String>),
 }
 
-pub struct MinReplicas {
+pub(super) struct MinReplicas {
     /// The mode in the settings.
     file: Option<WriteAck>,
     needed: u32,
@@ -58,7 +58,7 @@ pub struct MinReplicas {
 }
 
 impl MinReplicas {
-    pub const fn new(file: Option<WriteAck>) -> Self {
+    pub(super) const fn new(file: Option<WriteAck>) -> Self {
         Self {
             file,
             needed: 0,

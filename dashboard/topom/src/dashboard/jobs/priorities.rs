@@ -7,12 +7,12 @@ use super::{Audit, Claim, Job, Results, Scope, ServerCall, Step, server_call};
 use crate::edit::{self, Lent};
 
 /// The name of the replica priority that all versions accept.
-pub const PRIORITY: &str = "slave-priority";
+pub(crate) const PRIORITY: &str = "slave-priority";
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// Restores the priorities that interrupted promotions have left.
 #[derive(Default)]
-pub struct RestoreAll {
+pub(crate) struct RestoreAll {
     is_restoring: bool,
 }
 
@@ -36,7 +36,7 @@ impl Job for RestoreAll {
 }
 
 /// Restores the stored priorities of one group. Those of servers that do not answer stay stored.
-pub struct Restore {
+pub(crate) struct Restore {
     audit: Audit,
     group: u32,
     /// False if it is a part of a promotion, which has the claim.
@@ -48,7 +48,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    pub fn new(cx: &Scope<'_>, audit: Audit, group: u32) -> Self {
+    pub(super) fn new(cx: &Scope<'_>, audit: Audit, group: u32) -> Self {
         Self {
             audit,
             group,

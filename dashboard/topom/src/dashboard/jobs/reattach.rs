@@ -27,7 +27,7 @@ enum State {
     Queueing,
 }
 
-pub struct Reattach {
+pub(crate) struct Reattach {
     seed: u64,
     state: State,
     /// The earliest time of the next sync action, by server.
@@ -36,7 +36,7 @@ pub struct Reattach {
 }
 
 impl Reattach {
-    pub const fn new(seed: u64) -> Self {
+    pub(super) const fn new(seed: u64) -> Self {
         Self {
             seed,
             state: State::Asleep,

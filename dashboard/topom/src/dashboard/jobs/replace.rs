@@ -28,7 +28,7 @@ enum State {
 }
 
 /// Surveys the product each second while it uses spares.
-pub struct Replace {
+pub(crate) struct Replace {
     policy: Policy,
     state: State,
     /// The last action for each server, and when it may be repeated.
@@ -36,7 +36,7 @@ pub struct Replace {
 }
 
 impl Replace {
-    pub const fn new(policy: Policy) -> Self {
+    pub(super) const fn new(policy: Policy) -> Self {
         Self {
             policy,
             state: State::Asleep,

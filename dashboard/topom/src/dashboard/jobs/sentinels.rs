@@ -27,7 +27,7 @@ enum State {
 }
 
 /// Keeps one sentinel in sync while it is on record.
-pub struct KeepInSync {
+pub(crate) struct KeepInSync {
     addr: String,
     state: State,
     backoff: Backoff,
@@ -36,7 +36,7 @@ pub struct KeepInSync {
 }
 
 impl KeepInSync {
-    pub fn new(addr: &str, seed: u64) -> Self {
+    pub(crate) fn new(addr: &str, seed: u64) -> Self {
         Self {
             addr: addr.to_owned(),
             state: State::New,
@@ -128,7 +128,7 @@ enum Stage {
 /// Removes a sentinel and its monitors. It leaves the records first, so that its monitors are not
 /// added again. If it cannot be reached it returns to the records, unless the removal is forced. If
 /// the term ends midway, the next leader removes the monitors.
-pub struct Remove {
+pub(super) struct Remove {
     audit: Audit,
     addr: String,
     force: bool,
@@ -136,7 +136,7 @@ pub struct Remove {
 }
 
 impl Remove {
-    pub const fn new(audit: Audit, addr: String, force: bool) -> Self {
+    pub(super) const fn new(audit: Audit, addr: String, force: bool) -> Self {
         Self {
             audit,
             addr,

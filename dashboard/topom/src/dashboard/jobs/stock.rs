@@ -46,7 +46,7 @@ enum Stage {
     Ordering(usize),
 }
 
-pub struct Choose {
+pub(super) struct Choose {
     audit: Audit,
     group: u32,
     candidate: String,
@@ -59,7 +59,12 @@ pub struct Choose {
 }
 
 impl Choose {
-    pub const fn new(audit: Audit, group: u32, candidate: String, sentinels: Vec<String>) -> Self {
+    pub(super) const fn new(
+        audit: Audit,
+        group: u32,
+        candidate: String,
+        sentinels: Vec<String>,
+    ) -> Self {
         Self {
             audit,
             group,

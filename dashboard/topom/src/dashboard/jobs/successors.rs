@@ -16,7 +16,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// Stores the replication ids that continue the marks of flips.
 #[derive(Default)]
-pub struct Follow {
+pub(super) struct Follow {
     /// The masters that were last asked, and when to ask them again.
     asked: Option<(BTreeSet<String>, Time)>,
 }

@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_secs(30);
 
 /// The servers of a group and its unlisted replicas.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub(super) struct Seen {
     /// All known addresses of the group's servers.
     pub servers: BTreeSet<Addr>,
     /// The other replicas of its master that the sentinels list.
@@ -37,13 +37,18 @@ pub struct Seen {
 
 /// The retry times of the unlisted replicas of all groups.
 #[derive(Default)]
-pub struct UnlistedReplicas {
+pub(crate) struct UnlistedReplicas {
     pauses: BTreeMap<String, Time>,
 }
 
 impl UnlistedReplicas {
     /// Returns a job for each new or known unlisted replica of a group that is due.
-    pub fn jobs(&self, cx: &Scope<'_>, group: u32, seen: &Seen) -> Vec<(String, Box<dyn Job>)> {
+    pub(super) fn jobs(
+        &self,
+        cx: &Scope<'_>,
+        group: u32,
+        seen: &Seen,
+    ) -> Vec<(String, Box<dyn Job>)> {
         let known = edit::lent(cx.cluster, group, Lent::Unlisted);
         let new = seen.unlisted.iter().map(ToString::to_string);
         let new = new.filter(|it| !known.contains_key(it) && cx.cluster.find_server(it).is_none());
@@ -64,7 +69,7 @@ impl UnlistedReplicas {
     }
 
     /// Handles the outcome of such a job.
-    pub fn handle(&mut self, now: Time, group: u32, addr: String, outcome: Outcome) {
+    pub(super) fn handle(&mut self, now: Time, group: u32, addr: String, outcome: Outcome) {
         let Err(error) = outcome else {
             self.pauses.remove(&addr);
             return;

@@ -25,14 +25,14 @@ enum State {
 }
 
 /// Adopts each master that a proxy holds at a higher epoch than the records.
-pub struct Adopt {
+pub(super) struct Adopt {
     deadline: Time,
     state: State,
     claims: VecDeque<Mastership>,
 }
 
 impl Adopt {
-    pub fn new(now: Time) -> Self {
+    pub(super) fn new(now: Time) -> Self {
         Self {
             deadline: now + FIRST_POLL_MAX,
             state: State::Asleep,

@@ -22,7 +22,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Who waits.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Waiter {
+pub(crate) enum Waiter {
     /// A request.
     Ticket(Ticket),
     /// A migrating slot.
@@ -73,7 +73,7 @@ pub(super) struct Wait {
 
 /// A wait that is over.
 #[derive(Debug)]
-pub struct Over {
+pub(crate) struct Over {
     /// Whose.
     pub who: Waiter,
     /// The proxies that do not hold the slots.
@@ -82,7 +82,7 @@ pub struct Over {
 
 impl Over {
     /// The proxies that are behind and may serve clients.
-    pub fn blocking(&self) -> Vec<String> {
+    pub(crate) fn blocking(&self) -> Vec<String> {
         let blocks = self.behind.iter().filter(|behind| behind.peer.blocks());
         blocks.map(|behind| behind.token.clone()).collect()
     }
@@ -90,12 +90,26 @@ impl Over {
 
 impl Proxies {
     /// Waits until every proxy that may serve clients holds these slots as `revision` wants them.
-    pub fn wait(&mut self, now: Time, who: Waiter, slots: Vec<u16>, revision: u64, max: Duration) {
+    pub(crate) fn wait(
+        &mut self,
+        now: Time,
+        who: Waiter,
+        slots: Vec<u16>,
+        revision: u64,
+        max: Duration,
+    ) {
         self.begin_wait(now, (who, None), slots, revision, max);
     }
 
     /// Waits until one proxy holds all slots as `revision` wants them.
-    pub fn wait_for(&mut self, now: Time, who: Waiter, token: &str, revision: u64, max: Duration) {
+    pub(crate) fn wait_for(
+        &mut self,
+        now: Time,
+        who: Waiter,
+        token: &str,
+        revision: u64,
+        max: Duration,
+    ) {
         let slots = self.all_slots();
         self.begin_wait(now, (who, Some(token.to_owned())), slots, revision, max);
     }
@@ -128,12 +142,12 @@ impl Proxies {
     }
 
     /// Something else than a row has changed what waiters wait for.
-    pub const fn handle_changed(&mut self) {
+    pub(crate) const fn handle_changed(&mut self) {
         self.changed = true;
     }
 
     /// The waits that are over.
-    pub fn take_over(&mut self, now: Time, cluster: &Cluster) -> Vec<Over> {
+    pub(crate) fn take_over(&mut self, now: Time, cluster: &Cluster) -> Vec<Over> {
         for known in self.known.values_mut() {
             if known.row.status() != &known.seen {
                 known.seen.clone_from(known.row.status());

@@ -42,7 +42,7 @@ struct Hearing {
 
 /// All of them.
 #[derive(Debug, Default)]
-pub struct Conflicts {
+pub(crate) struct Conflicts {
     of: BTreeMap<u32, Conflict>,
     heard: BTreeMap<u32, Hearing>,
     /// Requests that wait until no conflict is being resolved.
@@ -51,22 +51,22 @@ pub struct Conflicts {
 
 impl Conflicts {
     /// The groups.
-    pub fn groups(&self) -> impl Iterator<Item = u32> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = u32> {
         self.of.keys().copied()
     }
 
     /// There are no sentinels any more.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.of.clear();
     }
 
     /// The sentinels and the records agree about a group.
-    pub fn remove(&mut self, group: u32) {
+    pub(super) fn remove(&mut self, group: u32) {
         self.of.remove(&group);
     }
 
     /// A majority names this master.
-    pub fn handle(&mut self, cx: &mut Context, claim: Mastership) {
+    pub(super) fn handle(&mut self, cx: &mut Context, claim: Mastership) {
         let group = claim.group;
         let known = self.of.get(&group);
         let since = known.filter(|known| known.claim.master == claim.master);
@@ -84,7 +84,7 @@ impl Conflicts {
     }
 
     /// Resolves all conflicts, and then replies.
-    pub fn settle_all(&mut self, cx: &mut Context, ticket: Ticket) {
+    pub(crate) fn settle_all(&mut self, cx: &mut Context, ticket: Ticket) {
         let claims: Vec<Mastership> = self.of.values().map(|it| it.claim.clone()).collect();
         for claim in claims {
             self.ask(cx, claim);
@@ -113,7 +113,7 @@ impl Conflicts {
     }
 
     /// One of the two has answered, or has not.
-    pub fn handle_role(
+    pub(crate) fn handle_role(
         &mut self,
         cx: &mut Context,
         (group, is_claimed): (u32, bool),
@@ -152,7 +152,7 @@ impl Conflicts {
     }
 
     /// Handles the outcome of storing the resolution of a conflict.
-    pub fn handle_overruled(
+    pub(crate) fn handle_overruled(
         &mut self,
         cx: &mut Context,
         group: u32,

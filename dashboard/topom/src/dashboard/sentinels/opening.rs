@@ -20,7 +20,7 @@ const HEAR_MAX: Duration = Duration::from_secs(5);
 
 /// How far that is.
 #[derive(Debug)]
-pub enum Opening {
+pub(crate) enum Opening {
     /// The sentinels' reports are awaited first.
     Listening {
         /// At most until then.
@@ -34,13 +34,13 @@ pub enum Opening {
 
 impl Opening {
     /// A term begins.
-    pub fn new(now: Time, has_sentinels: bool) -> Self {
+    pub(super) fn new(now: Time, has_sentinels: bool) -> Self {
         let until = if has_sentinels { now + HEAR_MAX } else { now };
         Self::Listening { until }
     }
 
     /// When to call [`Opening::run`] at the latest.
-    pub const fn poll_timeout(&self) -> Option<Time> {
+    pub(super) const fn poll_timeout(&self) -> Option<Time> {
         match self {
             Self::Listening { until } => Some(*until),
             Self::Settling(_) | Self::Open => None,
@@ -48,7 +48,7 @@ impl Opening {
     }
 
     /// Continues without the sentinels after the deadline.
-    pub fn run(&mut self, cx: &mut Context) {
+    pub(super) fn run(&mut self, cx: &mut Context) {
         if !matches!(self, Self::Listening { until } if *until <= cx.now) {
             return;
         }
@@ -61,7 +61,7 @@ impl Opening {
     }
 
     /// A majority of the sentinels has spoken.
-    pub fn handle_majority(&mut self, cx: &mut Context) {
+    pub(crate) fn handle_majority(&mut self, cx: &mut Context) {
         if matches!(self, Self::Listening { .. }) {
             cx.proxies.open();
             self.settle(cx);
@@ -89,7 +89,7 @@ impl Opening {
     }
 
     /// One more is settled.
-    pub fn handle_settled(&mut self, cx: &mut Context) {
+    pub(crate) fn handle_settled(&mut self, cx: &mut Context) {
         if let Self::Settling(left) = self {
             *left -= 1;
             if *left == 0 {

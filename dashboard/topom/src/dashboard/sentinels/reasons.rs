@@ -12,11 +12,11 @@ const VALID_FOR: Duration = Duration::from_secs(5);
 
 /// What each sentinel says of each group, by its id, and when it did.
 #[derive(Debug, Default)]
-pub struct Reasons(BTreeMap<u32, BTreeMap<String, (Time, Vec<Blocked>)>>);
+pub(crate) struct Reasons(BTreeMap<u32, BTreeMap<String, (Time, Vec<Blocked>)>>);
 
 impl Reasons {
     /// A sentinel says this of a group.
-    pub fn handle(&mut self, now: Time, group: u32, record: &Topology) {
+    pub(super) fn handle(&mut self, now: Time, group: u32, record: &Topology) {
         let of_group = self.0.entry(group).or_default();
         let said = (now, record.blocked.clone());
         of_group.insert(record.sentinel.clone(), said);
@@ -24,7 +24,7 @@ impl Reasons {
     }
 
     /// Returns what most of the reporting sentinels say of each group, and each broken invariant.
-    pub fn common(&self, now: Time) -> BTreeMap<u32, Vec<Blocked>> {
+    pub(super) fn common(&self, now: Time) -> BTreeMap<u32, Vec<Blocked>> {
         let of_group = |(group, said): (&u32, &BTreeMap<String, (Time, Vec<Blocked>)>)| {
             let fresh = said.values().filter(|(at, _)| now.since(*at) < VALID_FOR);
             let fresh: Vec<&Vec<Blocked>> = fresh.map(|(_, reasons)| reasons).collect();

@@ -139,19 +139,19 @@ impl<'a> Survey<'a> {
 }
 
 impl Calm<'_> {
-    pub fn is_master(&self, addr: &str) -> bool {
+    pub(super) fn is_master(&self, addr: &str) -> bool {
         addrs(self.group).next() == Some(addr)
     }
 
     /// Returns true if a server replicates the master, possibly under another address.
-    pub fn is_followed_by(&self, server: &Server) -> bool {
+    pub(crate) fn is_followed_by(&self, server: &Server) -> bool {
         let has_stream = server.is_linked && server.stream == self.master.stream;
         let followed = server.follows.as_ref();
         followed.is_some_and(|it| has_stream || self.is_master(it))
     }
 
     /// Returns true for the master, and for a replica that has its data in memory and on disk.
-    pub fn is_in_sync(&self, addr: &str) -> bool {
+    pub(super) fn is_in_sync(&self, addr: &str) -> bool {
         let is_copy = |it: &Server| {
             (it.is_linked && self.is_followed_by(it) && !self.polls.syncs.contains(addr))
                 && (self.set.as_ref().is_none_or(|set| set.has(&it.run_id))
@@ -162,7 +162,7 @@ impl Calm<'_> {
 
     /// Returns true if a server is certainly neither the master nor a member: each member is the
     /// process of another server.
-    pub fn is_outsider(&self, addr: &str) -> bool {
+    pub(crate) fn is_outsider(&self, addr: &str) -> bool {
         let others = addrs(self.group).filter(|it| *it != addr);
         let others = others.filter_map(|it| self.polls.server(it));
         let mut members = self.set.iter().flat_map(|it| &it.members);
@@ -171,7 +171,7 @@ impl Calm<'_> {
     }
 
     /// Returns true if a sentinel lists the server among the replicas.
-    pub fn is_listed(&self, addr: &str) -> bool {
+    pub(super) fn is_listed(&self, addr: &str) -> bool {
         let mut monitors = self.monitors.iter();
         monitors.any(|it| self.replica_in(it, addr).is_some())
     }

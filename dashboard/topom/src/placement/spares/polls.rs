@@ -138,7 +138,7 @@ impl Server {
     }
 
     /// Returns true if it is a replica of no server.
-    pub fn is_parked(&self) -> bool {
+    pub(crate) fn is_parked(&self) -> bool {
         self.follows == Some(parking().to_string())
     }
 
@@ -148,17 +148,17 @@ impl Server {
     }
 
     /// Returns true if a retired server is in a state in which no sentinel can have promoted it.
-    pub fn may_be_emptied(&self) -> bool {
+    pub(crate) fn may_be_emptied(&self) -> bool {
         self.is_blank() || (self.is_parked() && !self.is_loading && !self.has_replicas)
     }
 
     /// Returns true if it replicates a server of the group.
-    pub fn follows_one_of(&self, group: &Group) -> bool {
+    pub(crate) fn follows_one_of(&self, group: &Group) -> bool {
         addrs(group).any(|it| self.follows.as_deref() == Some(it))
     }
 
     /// Returns true if a sync from the master of `group` would delete nothing of value.
-    pub fn may_attach(&self, group: &Group, is_stray: bool) -> bool {
+    pub(crate) fn may_attach(&self, group: &Group, is_stray: bool) -> bool {
         let is_own = self.is_parked() || self.follows_one_of(group);
         self.is_blank() || (is_own && !self.is_loading && (is_stray || !self.has_keys))
     }

@@ -17,7 +17,7 @@ enum Leaves<'a> {
 
 /// Selects the next body from the slots that are due: all that wait for no server or, if there are
 /// none, all that wait for the same masters as the first one.
-pub fn next(due: &[u16], states: &[SlotState], wanted: &[Arc<Slot>]) -> Vec<u16> {
+pub(crate) fn next(due: &[u16], states: &[SlotState], wanted: &[Arc<Slot>]) -> Vec<u16> {
     let leaves = |id: &u16| leaves(&states[usize::from(*id)], &wanted[usize::from(*id)]);
     let all_that_leave = |what: Leaves<'_>| -> Vec<u16> {
         let due = due.iter().copied();

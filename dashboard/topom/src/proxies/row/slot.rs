@@ -6,7 +6,7 @@ use codis_core::api::Slot;
 use codis_core::time::Time;
 
 /// After this many looks that contradict an accepted fill, the slot is no longer filled.
-pub const DISPUTES_MAX: u8 = 2;
+pub(crate) const DISPUTES_MAX: u8 = 2;
 
 /// A form in flight.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ struct Flying {
 
 /// The circumstances of a look.
 #[derive(Clone, Copy, Debug)]
-pub struct Poll {
+pub(crate) struct Poll {
     /// It is the first look at this proxy.
     pub first: bool,
     /// The proxy is known to keep epochs.
@@ -29,7 +29,7 @@ pub struct Poll {
 
 /// One slot at one proxy.
 #[derive(Debug, Default)]
-pub struct SlotState {
+pub(crate) struct SlotState {
     /// The form that the proxy holds, if that is known.
     seen: Option<Arc<Slot>>,
     /// The form that it was last known to hold.
@@ -49,7 +49,7 @@ pub struct SlotState {
 
 impl SlotState {
     /// Handles a new wanted form. `revision` is the last one that wanted `before`.
-    pub fn handle_wanted(&mut self, before: Option<&Arc<Slot>>, revision: u64) {
+    pub(crate) fn handle_wanted(&mut self, before: Option<&Arc<Slot>>, revision: u64) {
         if let Some(before) = before {
             if self.holds(before) {
                 self.through = self.through.max(revision);
@@ -65,7 +65,7 @@ impl SlotState {
     }
 
     /// Records that the slot is sent in a fill.
-    pub fn handle_sent(&mut self, id: u64, form: Arc<Slot>) {
+    pub(crate) fn handle_sent(&mut self, id: u64, form: Arc<Slot>) {
         self.touched = id;
         self.retry_at = None;
         self.flying = Some(Flying {
@@ -76,7 +76,7 @@ impl SlotState {
     }
 
     /// Records that the proxy accepted the fill. `revision` is the current one.
-    pub fn handle_landed(&mut self, event: u64, revision: u64) {
+    pub(crate) fn handle_landed(&mut self, event: u64, revision: u64) {
         self.touched = event;
         let Some(flying) = self.flying.take() else {
             return;
@@ -92,7 +92,7 @@ impl SlotState {
     }
 
     /// Records that the fill failed, so it is unknown whether the proxy applied it.
-    pub fn handle_lost(&mut self, event: u64, retry_at: Time) {
+    pub(crate) fn handle_lost(&mut self, event: u64, retry_at: Time) {
         self.touched = event;
         self.flying = None;
         self.loose = true;
@@ -101,7 +101,7 @@ impl SlotState {
     }
 
     /// Handles a look that returned `slot`.
-    pub fn handle_seen(&mut self, wanted: &Arc<Slot>, mut slot: Slot, poll: Poll) {
+    pub(crate) fn handle_seen(&mut self, wanted: &Arc<Slot>, mut slot: Slot, poll: Poll) {
         let Poll { first, epochs } = poll;
         // Codis 3.2 drops the fields for SCAN, and another fill would not change that.
         if let Some(sent) = &self.seen
@@ -129,12 +129,12 @@ impl SlotState {
     }
 
     /// Returns true if no fill with this slot has succeeded since one failed.
-    pub const fn has_failed_fill(&self) -> bool {
+    pub(crate) const fn has_failed_fill(&self) -> bool {
         self.loose
     }
 
     /// Forgets what the proxy holds, so that the slot is sent again.
-    pub fn distrust(&mut self) {
+    pub(crate) fn distrust(&mut self) {
         self.seen = None;
         self.disputes = 0;
         self.through = 0;
@@ -145,7 +145,7 @@ impl SlotState {
 
     /// Returns true if the proxy is known to hold the wanted form, or further fills are futile.
     /// Returns false while another form is in flight, because the proxy may have applied that one.
-    pub fn holds(&self, wanted: &Arc<Slot>) -> bool {
+    pub(super) fn holds(&self, wanted: &Arc<Slot>) -> bool {
         let flying = self.flying.as_ref();
         let overtaken = flying.is_some_and(|flying| *flying.form != **wanted);
         let seen = self.seen.as_ref();
@@ -154,23 +154,23 @@ impl SlotState {
     }
 
     /// Returns true if the proxy holds exactly the wanted form.
-    pub fn is_exactly(&self, wanted: &Arc<Slot>) -> bool {
+    pub(crate) fn is_exactly(&self, wanted: &Arc<Slot>) -> bool {
         let same = |seen: &Arc<Slot>| Arc::ptr_eq(seen, wanted) || **seen == **wanted;
         self.seen.as_ref().is_some_and(same)
     }
 
     /// Returns true if a fill with this slot is in flight.
-    pub const fn is_flying(&self) -> bool {
+    pub(crate) const fn is_flying(&self) -> bool {
         self.flying.is_some()
     }
 
     /// Returns true if a fill overlapped with the look `id`, which is then outdated for this slot.
-    pub const fn is_newer_than(&self, id: u64) -> bool {
+    pub(crate) const fn is_newer_than(&self, id: u64) -> bool {
         self.flying.is_some() || self.touched > id
     }
 
     /// Returns the form that the proxy was last known to hold.
-    pub fn last(&self) -> Option<&Slot> {
+    pub(super) fn last(&self) -> Option<&Slot> {
         self.last.as_deref()
     }
 }

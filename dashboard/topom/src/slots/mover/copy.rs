@@ -22,7 +22,7 @@ use crate::Cluster;
 
 /// The state of a copy. It is reset by a restart of the dashboard and by a change of either master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Copy {
+pub(super) enum Copy {
     /// The target may have old keys.
     Stale,
     /// The target has no outdated keys: none at all, or a copy that its replicas may not have yet.
@@ -34,7 +34,7 @@ pub enum Copy {
 }
 
 /// After a failed completion, no slot is held for that target until its replicas keep up again.
-pub fn wait_for_replicas(moves: &mut BTreeMap<u16, Move>, failed: u16) {
+pub(crate) fn wait_for_replicas(moves: &mut BTreeMap<u16, Move>, failed: u16) {
     let failed = moves
         .get(&failed)
         .filter(|it| it.state == State::Completing);
@@ -50,7 +50,12 @@ pub fn wait_for_replicas(moves: &mut BTreeMap<u16, Move>, failed: u16) {
 
 impl Move {
     /// Returns the next step of a slot that is copied.
-    pub fn copy(&mut self, cluster: &Cluster, record: &SlotMapping, gates: &mut Gates) -> Next {
+    pub(super) fn copy(
+        &mut self,
+        cluster: &Cluster,
+        record: &SlotMapping,
+        gates: &mut Gates,
+    ) -> Next {
         let held = cluster.is_held(record.id);
         self.check_masters(cluster, record);
         if self.copy == Copy::Complete && !held {
@@ -101,7 +106,7 @@ impl Move {
 
     /// Returns true if the slot is held, or its last record is about to be stored: clients of any
     /// slot held now would have to wait for that commit too. A failed slot delays no other slot.
-    pub fn is_flipping(&self, cluster: &Cluster, slot: u16) -> bool {
+    pub(crate) fn is_flipping(&self, cluster: &Cluster, slot: u16) -> bool {
         let is_finished = |it: &SlotMapping| it.action.state == ActionState::Finished;
         self.copy != Copy::Stale
             && (cluster.is_held(slot)
@@ -110,7 +115,7 @@ impl Move {
     }
 
     /// Marks the copy as stale if either master has changed.
-    pub fn check_masters(&mut self, cluster: &Cluster, record: &SlotMapping) {
+    pub(super) fn check_masters(&mut self, cluster: &Cluster, record: &SlotMapping) {
         let groups = [record.group_id, record.action.target_id];
         let masters = groups.map(|group| cluster.master(group));
         if self.masters != masters {
@@ -125,7 +130,7 @@ impl Move {
     }
 
     /// Deletes the outdated keys of a slot that is not migrating.
-    pub fn clean(&mut self, cluster: &Cluster, record: &SlotMapping) -> Next {
+    pub(super) fn clean(&mut self, cluster: &Cluster, record: &SlotMapping) -> Next {
         let mut groups = cluster.slot_actions().groups_with_copies(record.id);
         let Some(group) = groups.next() else {
             return Next::End;
@@ -144,7 +149,7 @@ impl Move {
 
     /// Returns true if a copy is running although the slot's record or one of the masters has
     /// changed.
-    pub fn is_copy_obsolete(&self, cluster: &Cluster, record: &SlotMapping) -> bool {
+    pub(crate) fn is_copy_obsolete(&self, cluster: &Cluster, record: &SlotMapping) -> bool {
         let groups = [record.group_id, record.action.target_id];
         let masters = || groups.map(|group| cluster.master(group));
         matches!(self.state, State::Copying | State::Completing)
@@ -152,7 +157,7 @@ impl Move {
     }
 
     /// Abandons the running copy.
-    pub fn abandon(&mut self) {
+    pub(super) fn abandon(&mut self) {
         self.copy = Copy::Stale;
         self.state = State::Open;
     }

@@ -16,7 +16,7 @@ const HOLDS_MAX: usize = 16;
 
 /// The conditions that slots wait for, computed for one round of the mover.
 #[derive(Debug)]
-pub struct Gates {
+pub(crate) struct Gates {
     holds: usize,
     /// Pairs of groups with a slot whose target is being searched or emptied.
     unready: BTreeSet<(u32, u32)>,
@@ -27,7 +27,7 @@ pub struct Gates {
 }
 
 impl Gates {
-    pub fn of(moves: &BTreeMap<u16, Move>, cluster: &Cluster) -> Self {
+    pub(super) fn of(moves: &BTreeMap<u16, Move>, cluster: &Cluster) -> Self {
         let mut gates = Self {
             holds: HOLDS_MAX,
             unready: BTreeSet::new(),
@@ -65,13 +65,13 @@ impl Gates {
 
     /// Returns true if no other slot is about to join the copy. A slot that misses a scan of its
     /// source would need a second scan.
-    pub fn may_copy(&self, slot: &SlotMapping) -> bool {
+    pub(crate) fn may_copy(&self, slot: &SlotMapping) -> bool {
         !self.starting.contains(&slot.group_id) && !self.unready.contains(&plan::pair(slot))
     }
 
     /// Takes a place in the next batch of holds, if one is free. A batch ends before the next
     /// starts.
-    pub fn take_hold(&mut self) -> bool {
+    pub(crate) fn take_hold(&mut self) -> bool {
         let has_room = self.holds > 0;
         self.holds -= usize::from(has_room);
         has_room
@@ -79,7 +79,7 @@ impl Gates {
 
     /// Returns true if no slot of the same source is still completing. The clients of a slot that
     /// misses a commit would wait for two.
-    pub fn may_flip(&self, slot: &SlotMapping) -> bool {
+    pub(crate) fn may_flip(&self, slot: &SlotMapping) -> bool {
         !self.completing.contains(&slot.group_id)
     }
 }

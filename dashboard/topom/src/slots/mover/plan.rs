@@ -9,7 +9,7 @@ use super::{Command, Limits, Move, State};
 use crate::Cluster;
 
 /// Returns true if only the limits could prevent a pending slot from starting.
-pub fn may_start(cluster: &Cluster, slot: &SlotMapping) -> bool {
+pub(crate) fn may_start(cluster: &Cluster, slot: &SlotMapping) -> bool {
     !cluster.slot_actions().disabled
         && !cluster.is_promoting(slot.group_id)
         && !cluster.is_promoting(slot.action.target_id)
@@ -20,7 +20,7 @@ pub fn may_start(cluster: &Cluster, slot: &SlotMapping) -> bool {
 ///
 /// The limits do not apply to the pairs in `whole`. Their slots are copied, and one scan finds the
 /// keys of all of them, so more slots add no load.
-pub fn startable(
+pub(crate) fn startable(
     moves: &BTreeMap<u16, Move>,
     whole: &BTreeSet<(u32, u32)>,
     limits: Limits,
@@ -67,7 +67,7 @@ pub fn startable(
     chosen
 }
 
-pub const fn pair(slot: &SlotMapping) -> (u32, u32) {
+pub(crate) const fn pair(slot: &SlotMapping) -> (u32, u32) {
     (slot.group_id, slot.action.target_id)
 }
 
@@ -76,7 +76,7 @@ pub const fn pair(slot: &SlotMapping) -> (u32, u32) {
 /// A group has one role at a time: it sends, with one command, or it receives. So servers cannot
 /// wait for each other in a cycle. Slots with fewer failures come first, then queue order decides.
 /// A waiting slot reserves its groups against later slots, so none starves.
-pub fn commands(moves: &BTreeMap<u16, Move>, cluster: &Cluster) -> Vec<Command> {
+pub(crate) fn commands(moves: &BTreeMap<u16, Move>, cluster: &Cluster) -> Vec<Command> {
     let mut sending = BTreeSet::new();
     let mut receiving = BTreeSet::new();
     for one in moves.values() {

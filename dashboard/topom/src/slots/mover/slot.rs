@@ -12,9 +12,9 @@ use super::{Act, Effect, Step, plan};
 use crate::Cluster;
 
 /// The pause after the first failure of a slot; it doubles with each further one.
-pub const RETRY_MIN: Duration = Duration::from_millis(500);
+pub(crate) const RETRY_MIN: Duration = Duration::from_millis(500);
 /// The longest pause.
-pub const RETRY_MAX: Duration = Duration::from_secs(10);
+pub(crate) const RETRY_MAX: Duration = Duration::from_secs(10);
 
 /// How long the old owner keeps the keys of a copied slot. With `appendfsync everysec` the new
 /// owner has written them to disk by then.
@@ -22,7 +22,7 @@ const SWEEP_AFTER: Duration = Duration::from_secs(2);
 
 /// The effect that a slot waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     /// No effect is in flight; the record decides the next step.
     Open,
     Storing(Act),
@@ -43,7 +43,7 @@ pub enum State {
 
 /// A migrating slot.
 #[derive(Debug)]
-pub struct Move {
+pub(crate) struct Move {
     pub state: State,
     /// The proxies have confirmed the newest form of the slot.
     pub confirmed: bool,
@@ -102,7 +102,7 @@ impl Default for Move {
 }
 
 /// The next step of a slot.
-pub enum Next {
+pub(crate) enum Next {
     Do(Effect),
     /// A migrate command, as soon as both groups are free for it.
     Command,
@@ -113,7 +113,12 @@ pub enum Next {
 
 impl Move {
     /// Decides the next step. Only migrate commands are started elsewhere.
-    pub fn next(&mut self, cluster: &Cluster, record: &SlotMapping, gates: &mut Gates) -> Next {
+    pub(super) fn next(
+        &mut self,
+        cluster: &Cluster,
+        record: &SlotMapping,
+        gates: &mut Gates,
+    ) -> Next {
         let held = cluster.is_held(record.id);
         if self.releasing && held {
             return self.store(record, Act::Release);
@@ -204,19 +209,19 @@ impl Move {
         }
     }
 
-    pub fn store(&mut self, record: &SlotMapping, act: Act) -> Next {
+    pub(super) fn store(&mut self, record: &SlotMapping, act: Act) -> Next {
         self.state = State::Storing(act);
         let seen = record.clone();
         let mark = self.mark.clone().filter(|_| act == Act::Flip);
         Next::Do(Effect::Store(Step { seen, act, mark }))
     }
 
-    pub fn push(&mut self, record: &SlotMapping) -> Next {
+    pub(super) fn push(&mut self, record: &SlotMapping) -> Next {
         self.state = State::Pushing;
         Next::Do(Effect::Push { slot: record.id })
     }
 
-    pub fn done(&mut self, now: Time) {
+    pub(super) fn done(&mut self, now: Time) {
         match std::mem::replace(&mut self.state, State::Open) {
             State::Storing(Act::Release) => {
                 self.confirmed = false;
@@ -268,7 +273,7 @@ impl Move {
         }
     }
 
-    pub fn moved(&mut self, now: Time, left: u64, next_db: Option<u32>, interval: Duration) {
+    pub(super) fn moved(&mut self, now: Time, left: u64, next_db: Option<u32>, interval: Duration) {
         self.failures = 0;
         self.error.clear();
         self.left = Some(left);
@@ -288,7 +293,7 @@ impl Move {
 
     /// Drops the error and the retry pause of an action that has ended, so that the next action of
     /// the slot does not inherit them.
-    pub fn follow_action(&mut self, record: &SlotMapping) {
+    pub(crate) fn follow_action(&mut self, record: &SlotMapping) {
         let last = std::mem::replace(&mut self.action, record.action.index);
         // A start that was being checked fails after its action has ended.
         let has_ended = last != 0 || self.failed_to_start;
@@ -301,7 +306,7 @@ impl Move {
         }
     }
 
-    pub fn failed(&mut self, now: Time, why: String, held: bool) {
+    pub(super) fn failed(&mut self, now: Time, why: String, held: bool) {
         if matches!(self.state, State::Sweeping | State::Copying) {
             self.copy = Copy::Stale;
         }
@@ -323,7 +328,7 @@ impl Move {
         };
     }
 
-    pub fn pause(&self) -> Duration {
+    pub(super) fn pause(&self) -> Duration {
         let doublings = self.failures.saturating_sub(1).min(10);
         (RETRY_MIN * 2_u32.pow(doublings)).min(RETRY_MAX)
     }

@@ -26,7 +26,7 @@ async fn role() -> Role {
 }
 
 /// Increments the number in `path`, retrying on conflicts.
-pub async fn increment(store: &Shared, path: &str) -> Result<(), Error> {
+pub(crate) async fn increment(store: &Shared, path: &str) -> Result<(), Error> {
     loop {
         let held = store.read(path).await?;
         let count: u64 = match &held {
@@ -73,7 +73,7 @@ async fn writes_its_own() {
 }
 
 /// Returns writes that set three records to the same value.
-pub fn alike(value: &[u8]) -> [Write<'_>; 3] {
+pub(crate) fn alike(value: &[u8]) -> [Write<'_>; 3] {
     ["/t/a", "/t/b", "/t/c"].map(|path| Write {
         path,
         expected: Expected::Anything,

@@ -7,7 +7,7 @@ use codis_coordinator::{Error, Expected, Guard, Takeover, Watch};
 use super::Fresh;
 use codis_bed::wait::WAIT_MAX;
 
-pub async fn a_write_is_refused_when_a_record_changed(fresh: &Fresh) {
+pub(super) async fn a_write_is_refused_when_a_record_changed(fresh: &Fresh) {
     let (one, other) = (&fresh.one, &fresh.other);
     let (path, door) = ("/codis3/p/group/group-0001", "/codis3/p/topom");
     let guarded = |expected, value, held: &'static [u8]| async move {
@@ -57,7 +57,7 @@ pub async fn a_write_is_refused_when_a_record_changed(fresh: &Fresh) {
     assert!(matches!(bad, Err(Error::Path { .. })), "{bad:?}");
 }
 
-pub async fn a_watch_reports_records_and_children(fresh: &Fresh) {
+pub(super) async fn a_watch_reports_records_and_children(fresh: &Fresh) {
     let (one, other) = (&fresh.one, &fresh.other);
     let told = |watch| async {
         let mut watch: Watch = watch;

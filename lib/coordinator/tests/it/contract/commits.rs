@@ -30,7 +30,7 @@ async fn holds(store: &Shared, path: &str, value: Option<&[u8]>) {
     assert_eq!(held.as_deref(), value, "{path}");
 }
 
-pub async fn a_commit_is_made_as_a_whole_or_not_at_all(fresh: &Fresh) {
+pub(super) async fn a_commit_is_made_as_a_whole_or_not_at_all(fresh: &Fresh) {
     let (one, other) = (&fresh.one, &fresh.other);
     let (group, slot, leader) = (
         "/c/p/group/group-0001",
@@ -117,7 +117,7 @@ async fn conflicting_paths_are_reported(one: &Shared, guards: &[Guard<'_>], at: 
     assert!(matches!(refused, Error::Kind { .. }), "{refused}");
 }
 
-pub async fn a_commit_has_limits(fresh: &Fresh) {
+pub(super) async fn a_commit_has_limits(fresh: &Fresh) {
     let store = &fresh.one;
     let paths: Vec<String> = (0..=COMMIT_WRITES_MAX)
         .map(|slot| format!("/codis3/p/slots/slot-{slot:04}"))
@@ -176,7 +176,7 @@ pub async fn a_commit_has_limits(fresh: &Fresh) {
     }
 }
 
-pub async fn a_directory_is_read_at_once(fresh: &Fresh) {
+pub(super) async fn a_directory_is_read_at_once(fresh: &Fresh) {
     let (one, other) = (&fresh.one, &fresh.other);
     let dir = "/codis3/p/proxy";
     assert_eq!(one.read_dir(dir).await.unwrap(), Vec::new());
@@ -198,7 +198,7 @@ pub async fn a_directory_is_read_at_once(fresh: &Fresh) {
 }
 
 /// All 1024 slots of a product, which is what a new leader reads first.
-pub async fn a_large_directory_is_read_whole(fresh: &Fresh) {
+pub(super) async fn a_large_directory_is_read_whole(fresh: &Fresh) {
     let path = |slot: usize| format!("/codis3/p/slots/slot-{slot:04}");
     for first in (0..1024).step_by(COMMIT_WRITES_MAX) {
         let paths: Vec<String> = (first..first + COMMIT_WRITES_MAX).map(path).collect();
@@ -215,7 +215,7 @@ pub async fn a_large_directory_is_read_whole(fresh: &Fresh) {
     assert_eq!(all, wanted);
 }
 
-pub async fn a_lock_says_how_long_it_lasts(fresh: &Fresh) {
+pub(super) async fn a_lock_says_how_long_it_lasts(fresh: &Fresh) {
     let before = Instant::now();
     let lock = fresh.one.lock("/c/p/topom", b"me", Takeover::Refuse).await;
     let lock = lock.unwrap();

@@ -9,7 +9,7 @@ use super::Fresh;
 use codis_bed::wait::{WAIT_MAX, eventually};
 
 /// Runs the tests that apply to every store with sessions.
-pub async fn contract_of_sessions<F: Future<Output = Fresh>>(fresh: impl Fn() -> F) {
+pub(crate) async fn contract_of_sessions<F: Future<Output = Fresh>>(fresh: impl Fn() -> F) {
     an_ephemeral_record_goes_with_its_handle(&fresh().await).await;
     an_ephemeral_record_replaces_only_the_expected_value(&fresh().await).await;
     the_loss_of_an_ephemeral_record_is_reported(&fresh().await).await;

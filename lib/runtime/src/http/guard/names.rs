@@ -29,7 +29,7 @@ pub(super) struct Names {
 
 impl Names {
     /// Returns the names from this host's own configuration files.
-    pub fn of_host() -> Self {
+    pub(crate) fn of_host() -> Self {
         // A comment may hold any bytes.
         let read = |file: &str| {
             let bytes = fs::read(file).unwrap_or_default();
@@ -47,7 +47,7 @@ impl Names {
     }
 
     /// Adds a name, or all names below `.domain`.
-    pub fn add(&mut self, name: &str) {
+    pub(super) fn add(&mut self, name: &str) {
         let name = plain(name);
         if !name.is_empty() {
             self.own.insert(name);
@@ -55,19 +55,19 @@ impl Names {
     }
 
     /// Sets the lookup for names in the product's records.
-    pub fn record(&mut self, is_known: impl Fn(&str) -> bool + Send + Sync + 'static) {
+    pub(super) fn record(&mut self, is_known: impl Fn(&str) -> bool + Send + Sync + 'static) {
         self.recorded = Arc::new(is_known);
     }
 
     /// Returns true if a browser may use this name or address.
-    pub fn may_call(&self, host: &str) -> bool {
+    pub(crate) fn may_call(&self, host: &str) -> bool {
         let host = plain(host);
         cannot_be_registered(&host) || self.is_own(&host)
     }
 
     /// Returns true if the name belongs to the operator. IP addresses and `localhost` do not count,
     /// because other programs on the same host serve pages there.
-    pub fn is_operators(&self, host: &str) -> bool {
+    pub(crate) fn is_operators(&self, host: &str) -> bool {
         let host = plain(host);
         let is_shared = host.parse::<IpAddr>().is_ok() || host == "localhost";
         !is_shared && self.is_own(&host)

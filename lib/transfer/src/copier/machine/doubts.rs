@@ -10,18 +10,22 @@ use super::{Held, Machine};
 use crate::request::Failure;
 
 /// Why the keys of a database are read again.
-pub const FLUSHED: &str = "a database was flushed or swapped";
+pub(crate) const FLUSHED: &str = "a database was flushed or swapped";
 
 impl<T> Machine<T> {
     /// Returns true if a database is in doubt; during a completion, one of the held slots.
-    pub fn has_doubts(&self, held: Held<'_>) -> bool {
+    pub(crate) fn has_doubts(&self, held: Held<'_>) -> bool {
         self.ledger.doubts.any(|db| concerns(held, db))
     }
 
     /// Takes the databases in doubt that followed slots can have keys in. No read may be in flight,
     /// and [`Self::handle_listed`] must be called for each before the next one is sent. `written`
     /// are the databases that were written at any target.
-    pub fn take_doubts(&mut self, held: Held<'_>, written: impl Iterator<Item = u32>) -> Vec<u32> {
+    pub(crate) fn take_doubts(
+        &mut self,
+        held: Held<'_>,
+        written: impl Iterator<Item = u32>,
+    ) -> Vec<u32> {
         if self.ledger.doubts.limit_to(written) {
             // It may have keys of databases that were not written yet.
             self.abandon_snapshot(FLUSHED);
@@ -34,7 +38,7 @@ impl<T> Machine<T> {
 
     /// Marks the keys that the source or a target has in a database as stale. `None` means that
     /// they are too many: the copies of the slots that can have keys there end.
-    pub fn handle_listed(&mut self, db: u32, keys: Option<Vec<Bytes>>) {
+    pub(crate) fn handle_listed(&mut self, db: u32, keys: Option<Vec<Bytes>>) {
         let Some(keys) = keys else {
             let slots: Vec<SlotId> = self.ledger.routes.followed().in_database(db).collect();
             let why = format!("database {db} was flushed or swapped; restarting");

@@ -18,29 +18,29 @@ use crate::slots::Slots;
 use crate::snapshot;
 
 /// A pass can end with this many stale keys: a busy server always has some.
-pub const STALE_FEW: usize = 100;
+pub(crate) const STALE_FEW: usize = 100;
 /// After this many consecutive ticks with a backlog of stale keys, a pass counts as overtaken.
-pub const BEHIND_TICKS: u32 = 5;
+pub(crate) const BEHIND_TICKS: u32 = 5;
 /// A pass fails at this backlog, which takes a few hundred MiB.
 const BACKLOG_MAX: usize = 2_000_000;
 /// How long a pass waits for more slots after the last request, and after the first.
-pub const GATHER: Duration = Duration::from_millis(60);
-pub const GATHER_MAX: Duration = Duration::from_millis(1000);
+pub(crate) const GATHER: Duration = Duration::from_millis(60);
+pub(crate) const GATHER_MAX: Duration = Duration::from_millis(1000);
 /// How long a pass waits for the replicas of its targets: by default a master drops a replica that
 /// is silent for this long. The wait is bounded because an import deletes nothing at its source.
-pub const REPLICAS_MAX: Duration = Duration::from_secs(60);
-pub const REPLICAS_POLL: Duration = Duration::from_millis(100);
+pub(crate) const REPLICAS_MAX: Duration = Duration::from_secs(60);
+pub(crate) const REPLICAS_POLL: Duration = Duration::from_millis(100);
 
 /// A copy request that is not answered yet.
 #[derive(Debug)]
-pub struct Waiting<T> {
+pub(crate) struct Waiting<T> {
     pub slots: Vec<SlotId>,
     pub request: T,
 }
 
 /// One search of all keys, for all slots that were requested before it.
 #[derive(Debug)]
-pub struct Pass<T> {
+pub(crate) struct Pass<T> {
     pub slots: Slots,
     pub waiting: Vec<Waiting<T>>,
     pub phase: Phase,
@@ -50,7 +50,7 @@ pub struct Pass<T> {
 
 /// What the pass in progress needs in order to end.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Ending {
+pub(crate) enum Ending {
     /// More reads or more time; or there is no pass.
     NotYet,
     /// Check the replicas of these targets, and call [`Machine::handle_replicas`].
@@ -61,11 +61,11 @@ pub enum Ending {
 
 /// Clients write so many keys that the ledger would exhaust the memory.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Overloaded;
+pub(crate) struct Overloaded;
 
 impl<T> Pass<T> {
     /// Creates a pass without slots.
-    pub fn new(pins: &Pins) -> Self {
+    pub(super) fn new(pins: &Pins) -> Self {
         Self {
             slots: Slots::new(pins, []),
             waiting: Vec::new(),
@@ -75,7 +75,7 @@ impl<T> Pass<T> {
     }
 
     /// Waits for more slots after a request, unless it has as many as are `queued`.
-    pub fn gather(&mut self, now: Time, queued: Option<usize>) {
+    pub(crate) fn gather(&mut self, now: Time, queued: Option<usize>) {
         let Phase::Gathering(window) = &mut self.phase else {
             return;
         };
@@ -88,7 +88,7 @@ impl<T> Pass<T> {
     }
 
     /// Returns when the timer of the phase expires, if it has one.
-    pub fn deadline(&self) -> Option<Time> {
+    pub(super) fn deadline(&self) -> Option<Time> {
         match &self.phase {
             Phase::Gathering(window) => Some(window.filter(|_| !self.slots.is_empty())?.closes),
             Phase::CatchingUp(catch_up) => Some(catch_up.due),
@@ -99,12 +99,12 @@ impl<T> Pass<T> {
 
 impl<T> Machine<T> {
     /// Returns true if the next pass may begin.
-    pub fn is_pass_due(&self, now: Time) -> bool {
+    pub(crate) fn is_pass_due(&self, now: Time) -> bool {
         self.pass.is_none() && self.next.deadline().is_some_and(|at| at <= now)
     }
 
     /// Discards the next pass if none of its slots is left. Returns true if it did.
-    pub fn discard_empty_pass(&mut self) -> bool {
+    pub(crate) fn discard_empty_pass(&mut self) -> bool {
         let is_empty = self.next.slots.is_empty();
         if is_empty {
             self.next = Pass::new(self.ledger.routes.pins());
@@ -114,14 +114,14 @@ impl<T> Machine<T> {
 
     /// Returns true if a source with this `INFO` may fork for a snapshot. `memory_max` is `None`
     /// while the limits allow no snapshot.
-    pub fn may_snapshot(&self, info: &str, memory_max: Option<u64>) -> bool {
+    pub(crate) fn may_snapshot(&self, info: &str, memory_max: Option<u64>) -> bool {
         let fits = memory_max.is_some_and(|max| snapshot::has_right_size(info, max));
         fits && !snapshot::is_forked(info) && !self.ledger.has_forgotten
     }
 
     /// Begins the next pass. The replication stream must be followed by now, unless the source is
     /// idle. `databases` are those with keys, each with whether any key has a TTL.
-    pub fn begin_pass(&mut self, databases: Vec<(u32, bool)>, has_snapshot: bool) {
+    pub(crate) fn begin_pass(&mut self, databases: Vec<(u32, bool)>, has_snapshot: bool) {
         self.may_read = true;
         let next = Pass::new(self.ledger.routes.pins());
         let mut pass = std::mem::replace(&mut self.next, next);
@@ -137,7 +137,7 @@ impl<T> Machine<T> {
 
     /// Records a batch of the snapshot that ends with the key `last`. Returns the slots whose keys
     /// must be copied from it, or `None` if no snapshot is being read.
-    pub fn handle_batch(&mut self, last: Option<Key>, is_final: bool) -> Option<Slots> {
+    pub(crate) fn handle_batch(&mut self, last: Option<Key>, is_final: bool) -> Option<Slots> {
         let pass = self.pass.as_mut()?;
         let Phase::Snapshot { last: known } = &mut pass.phase else {
             return None;
@@ -151,7 +151,7 @@ impl<T> Machine<T> {
     }
 
     /// Replaces the rest of the snapshot, if one is being read, by a scan of all keys.
-    pub fn abandon_snapshot(&mut self, reason: &str) {
+    pub(crate) fn abandon_snapshot(&mut self, reason: &str) {
         let scan = self.scan();
         let Some(pass) = &mut self.pass else {
             return;
@@ -169,7 +169,7 @@ impl<T> Machine<T> {
 
     /// Detects a pass that makes no progress because clients write too many keys. Call it once a
     /// second.
-    pub fn handle_tick(&mut self) -> Result<(), Overloaded> {
+    pub(crate) fn handle_tick(&mut self) -> Result<(), Overloaded> {
         let backlog = self.ledger.stale_len();
         let behind = self.pass.as_mut().map_or(0, |pass| {
             pass.behind = if backlog < STALE_MAX {
@@ -193,7 +193,7 @@ impl<T> Machine<T> {
     }
 
     /// Returns what the pass in progress needs in order to end.
-    pub fn poll_ending(&mut self, now: Time) -> Ending {
+    pub(crate) fn poll_ending(&mut self, now: Time) -> Ending {
         let is_busy = self.has_scan_reads();
         let Some(pass) = self.pass.as_mut().filter(|it| !it.phase.is_searching()) else {
             return Ending::NotYet;
@@ -225,7 +225,7 @@ impl<T> Machine<T> {
     }
 
     /// Records a check of the replicas. Returns true if the pass keeps waiting for them.
-    pub fn handle_replicas(&mut self, now: Time, goals: Goals, is_any_late: bool) -> bool {
+    pub(crate) fn handle_replicas(&mut self, now: Time, goals: Goals, is_any_late: bool) -> bool {
         let Some(Phase::CatchingUp(catch_up)) = self.pass.as_mut().map(|it| &mut it.phase) else {
             return false;
         };
@@ -235,7 +235,7 @@ impl<T> Machine<T> {
     }
 
     /// Ends the pass in progress: its remaining requests succeed.
-    pub fn end_pass(&mut self) {
+    pub(crate) fn end_pass(&mut self) {
         let waiting = self.pass.take().into_iter().flat_map(|pass| pass.waiting);
         self.effects
             .extend(waiting.map(|it| Effect::Answer(it.request, Ok(()))));
@@ -260,7 +260,11 @@ impl<T> Machine<T> {
 
 /// Returns true if a snapshot costs less than a scan, because `slots` have a large share of the
 /// source's keys. `keys` has the size of each database, and `sample` is from a sharded one.
-pub fn snapshot_pays(slots: &Slots, keys: &BTreeMap<u32, u64>, sample: Option<&Page>) -> bool {
+pub(crate) fn snapshot_pays(
+    slots: &Slots,
+    keys: &BTreeMap<u32, u64>,
+    sample: Option<&Page>,
+) -> bool {
     let wanted = |(db, keys): (&u32, &u64)| match (slots.pin_of(*db), sample) {
         (Some(slot), _) if slots.contains(slot) => *keys,
         (None, Some(page)) => keys * page.keys.len() as u64 / page.found.max(1) as u64,

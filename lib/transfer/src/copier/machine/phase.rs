@@ -18,11 +18,11 @@ use crate::scan::Page;
 /// A sparse scan collects this many keys before they are read.
 const FOUND_MIN: usize = 100;
 /// Keys are sparse if less than one of this many is wanted.
-pub const SPARSE_BELOW: usize = 8;
+pub(crate) const SPARSE_BELOW: usize = 8;
 
 /// What a pass is doing.
 #[derive(Debug)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// It collects requests for slots; `None` before the first one.
     Gathering(Option<Window>),
     /// It takes the keys from a snapshot.
@@ -40,7 +40,7 @@ pub enum Phase {
 
 impl Phase {
     /// Starts to scan these databases.
-    pub fn scan(dbs: VecDeque<u32>) -> Self {
+    pub(super) fn scan(dbs: VecDeque<u32>) -> Self {
         if dbs.is_empty() {
             return Self::Draining;
         }
@@ -54,14 +54,14 @@ impl Phase {
     }
 
     /// Returns true if the pass may still find keys.
-    pub const fn is_searching(&self) -> bool {
+    pub(crate) const fn is_searching(&self) -> bool {
         matches!(self, Self::Snapshot { .. } | Self::Scanning(_))
     }
 }
 
 /// The time in which a pass accepts more slots.
 #[derive(Clone, Copy, Debug)]
-pub struct Window {
+pub(crate) struct Window {
     /// When the first request arrived.
     pub opened: Time,
     /// When the pass may begin.
@@ -70,7 +70,7 @@ pub struct Window {
 
 /// The wait for the replicas of the targets.
 #[derive(Debug)]
-pub struct CatchUp {
+pub(crate) struct CatchUp {
     pub began: Time,
     /// When they are checked next.
     pub due: Time,
@@ -78,11 +78,11 @@ pub struct CatchUp {
 }
 
 /// The offset that the replicas of each target must reach; `None` until a check has set it.
-pub type Goals = BTreeMap<usize, Option<u64>>;
+pub(crate) type Goals = BTreeMap<usize, Option<u64>>;
 
 /// The position of a scan.
 #[derive(Debug)]
-pub struct Scan {
+pub(super) struct Scan {
     /// The databases that are left.
     dbs: VecDeque<u32>,
     /// The cursor in the first of them.
@@ -97,7 +97,7 @@ pub struct Scan {
 
 impl Scan {
     /// Returns the read of the next page, unless one is in flight.
-    pub fn next_read(&mut self) -> Option<Read> {
+    pub(crate) fn next_read(&mut self) -> Option<Read> {
         let db = *self.dbs.front().filter(|_| !self.is_in_flight)?;
         self.is_in_flight = true;
         Some(Read::Scan {
@@ -108,7 +108,7 @@ impl Scan {
     }
 
     /// Advances past a page. Returns the keys that are due to be read.
-    pub fn advance(&mut self, page: Page) -> Vec<Bytes> {
+    pub(super) fn advance(&mut self, page: Page) -> Vec<Bytes> {
         self.is_sparse = is_sparse(&page);
         self.is_in_flight = false;
         self.found.extend(page.keys);
@@ -122,7 +122,7 @@ impl Scan {
     }
 
     /// Returns true after the last page of the last database.
-    pub fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.dbs.is_empty()
     }
 }

@@ -8,15 +8,15 @@ use crate::read::{Aspect, Keys, Read};
 use crate::scan::Page;
 
 /// Reads in flight: the source works on one while the reply to another is processed.
-pub const IN_FLIGHT_MAX: usize = 3;
+pub(crate) const IN_FLIGHT_MAX: usize = 3;
 /// Stale keys in one read.
 const STALE_KEYS: usize = 200;
 /// The search for keys pauses at this many stale keys.
-pub const STALE_MAX: usize = 2000;
+pub(crate) const STALE_MAX: usize = 2000;
 
 /// Counts the reads whose replies are outstanding.
 #[derive(Debug, Default)]
-pub struct InFlight {
+pub(crate) struct InFlight {
     all: usize,
     /// Those for which [`Read::is_of_scan`] is true.
     of_scan: usize,
@@ -25,7 +25,7 @@ pub struct InFlight {
 impl<T> Machine<T> {
     /// Returns the next read to send, if any. While clients wait for the slots in `held`, no other
     /// slot is read. `may_scan` is false while the limits of the copy delay the search for keys.
-    pub fn poll_read(&mut self, held: Held<'_>, may_scan: bool) -> Option<Read> {
+    pub(crate) fn poll_read(&mut self, held: Held<'_>, may_scan: bool) -> Option<Read> {
         // A value that is read before the replication stream is followed would not stay in sync.
         if !self.may_read || self.in_flight.all >= IN_FLIGHT_MAX {
             return None;
@@ -38,13 +38,13 @@ impl<T> Machine<T> {
 
     /// Records that a read is no longer in flight. Its reply must be processed before the next call
     /// of [`Self::poll_ending`].
-    pub fn handle_returned(&mut self, read: &Read) {
+    pub(crate) fn handle_returned(&mut self, read: &Read) {
         self.in_flight.all -= 1;
         self.in_flight.of_scan -= usize::from(read.is_of_scan());
     }
 
     /// Queues the read of the keys in a page of the scan.
-    pub fn handle_page(&mut self, db: u32, page: Page) {
+    pub(crate) fn handle_page(&mut self, db: u32, page: Page) {
         let Some(Phase::Scanning(scan)) = self.pass.as_mut().map(|pass| &mut pass.phase) else {
             return;
         };
@@ -67,14 +67,14 @@ impl<T> Machine<T> {
     }
 
     /// Returns true if the pass in progress copies this key.
-    pub fn is_wanted(&self, db: u32, key: &[u8]) -> bool {
+    pub(crate) fn is_wanted(&self, db: u32, key: &[u8]) -> bool {
         self.pass
             .as_ref()
             .is_some_and(|it| it.slots.has_key(db, key))
     }
 
     /// Returns true if the backlog allows the pass to find more keys.
-    pub fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.ledger.stale_len() < STALE_MAX && self.todo.is_empty()
     }
 

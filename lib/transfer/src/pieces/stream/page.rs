@@ -18,11 +18,11 @@ const SETTINGS: [[&str; 2]; 2] = [
 
 /// The id of an entry: milliseconds, and a sequence number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Id(u64, u64);
+pub(crate) struct Id(u64, u64);
 
 impl Id {
     /// From `1700000000000-5`.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let (millis, sequence) = str::from_utf8(text).ok()?.split_once('-')?;
         Some(Self(millis.parse().ok()?, sequence.parse().ok()?))
     }
@@ -32,20 +32,20 @@ impl Id {
     }
 
     /// The id after it.
-    pub fn next(self) -> Option<Self> {
+    pub(crate) fn next(self) -> Option<Self> {
         let (sequence, carry) = self.1.overflowing_add(1);
         Some(Self(self.0.checked_add(carry.into())?, sequence))
     }
 
     /// As an argument of a command.
-    pub fn text(self) -> Vec<u8> {
+    pub(crate) fn text(self) -> Vec<u8> {
         format!("{}-{}", self.0, self.1).into_bytes()
     }
 }
 
 /// A piece to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Query {
+pub(crate) struct Query {
     /// Its first id.
     pub from: Id,
     /// The limit for its entries, and for the deliveries of each group.
@@ -58,7 +58,7 @@ pub struct Query {
 
 impl Query {
     /// Returns the query for a whole stream, with the groups that a previous answer lists.
-    pub fn whole(previous: &[Value]) -> Self {
+    pub(crate) fn whole(previous: &[Value]) -> Self {
         let name = |it| field(it, "name")?.as_bytes().map(Bytes::copy_from_slice);
         let groups = previous.get(1).and_then(|list| each(list, name));
         Self {
@@ -70,7 +70,7 @@ impl Query {
     }
 
     /// Queues the commands that read it.
-    pub fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
+    pub(crate) fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
         let (from, count) = (self.from.text(), self.count.to_string().into_bytes());
         push(&[b"XINFO", b"STREAM", key]);
         push(&[b"XINFO", b"GROUPS", key]);
@@ -86,7 +86,7 @@ impl Query {
 
 /// A piece that was read.
 #[derive(Debug)]
-pub struct Page<'a> {
+pub(super) struct Page<'a> {
     /// The first entry of the whole stream; without entries, the id after `last`.
     pub first: Id,
     /// The last id that the stream has generated.
@@ -109,7 +109,7 @@ pub struct Page<'a> {
 
 /// A group of consumers.
 #[derive(Debug)]
-pub struct Group<'a> {
+pub(crate) struct Group<'a> {
     pub name: &'a [u8],
     /// The last id that was delivered.
     pub last: Id,
@@ -119,7 +119,7 @@ pub struct Group<'a> {
 
 /// An entry that a consumer has not acknowledged.
 #[derive(Debug)]
-pub struct Delivery<'a> {
+pub(super) struct Delivery<'a> {
     pub id: Id,
     pub group: &'a [u8],
     pub consumer: &'a [u8],
@@ -131,13 +131,13 @@ pub struct Delivery<'a> {
 
 impl<'a> Page<'a> {
     /// Returns the length of the fields and values of its entries.
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.entries.values().flatten().map(|it| it.len()).sum()
     }
 
     /// Returns `None` if the stream was replaced, or has state that only a dump carries: the ids of
     /// idempotent producers, and deliveries without a consumer.
-    pub fn of(query: &'a Query, values: &'a [Value]) -> Option<Self> {
+    pub(super) fn of(query: &'a Query, values: &'a [Value]) -> Option<Self> {
         let ([stream, groups], rest) = values.split_first_chunk()?;
         if field(stream, "pids-tracked").and_then(Value::as_int) > Some(0) {
             return None;
@@ -215,7 +215,7 @@ fn group(info: &Value) -> Option<Group<'_>> {
 }
 
 /// Parses the reply to `XINFO GROUPS`.
-pub fn groups(reply: &Value) -> Option<Vec<Group<'_>>> {
+pub(crate) fn groups(reply: &Value) -> Option<Vec<Group<'_>>> {
     each(reply, group)
 }
 

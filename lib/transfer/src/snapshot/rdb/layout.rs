@@ -7,7 +7,7 @@ use Part::{Bytes, Module, Numbers, Repeated, Text};
 
 /// A part of a value.
 #[derive(Clone, Copy, Debug)]
-pub enum Part {
+pub(crate) enum Part {
     /// A string, which may hold a whole listpack.
     Text,
     /// This many numbers.
@@ -22,7 +22,7 @@ pub enum Part {
 
 /// From type 22 on, Redis and Valkey assign the same numbers to different types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
+pub(crate) enum Dialect {
     /// Also that of Valkey before version 9.
     Redis,
     /// Valkey from version 9 on.
@@ -48,7 +48,7 @@ const GROUPS_8_8: Part = Repeated(&[Text, Numbers(3), PENDING, CONSUMERS_7_2, RE
 const PRODUCERS: Part = Repeated(&[Text, Repeated(&[Text, Numbers(2)])]);
 
 /// The parts of a type of value that servers write since Redis 6.2.
-pub fn of(code: u8, dialect: Dialect) -> io::Result<&'static [Part]> {
+pub(crate) fn of(code: u8, dialect: Dialect) -> io::Result<&'static [Part]> {
     Ok(match (code, dialect) {
         // A string, or a small collection in one.
         (0 | 11..=13 | 16 | 17 | 20, _) => &[Text],
@@ -82,7 +82,7 @@ pub fn of(code: u8, dialect: Dialect) -> io::Result<&'static [Part]> {
 }
 
 /// Reads past these parts.
-pub fn skip(input: &mut Input<impl Read>, parts: &[Part]) -> io::Result<()> {
+pub(crate) fn skip(input: &mut Input<impl Read>, parts: &[Part]) -> io::Result<()> {
     parts.iter().try_for_each(|part| match *part {
         Text => input.skip_string(),
         Numbers(count) => (0..count).try_for_each(|_| input.number().map(drop)),

@@ -23,7 +23,7 @@ pub(crate) struct InFlight {
 
 impl InFlight {
     /// Returns true if it delays a hold of `slot`.
-    pub fn covers(&self, slot: SlotId) -> bool {
+    pub(crate) fn covers(&self, slot: SlotId) -> bool {
         self.slots.contains(&slot)
     }
 }
@@ -65,26 +65,26 @@ pub(crate) struct Executed {
 }
 
 impl Ticket {
-    pub const fn master(&self) -> BackendId {
+    pub(crate) const fn master(&self) -> BackendId {
         self.master
     }
 
-    pub const fn effect(&self) -> Effect {
+    pub(crate) const fn effect(&self) -> Effect {
         self.effect
     }
 
-    pub fn slots(&self) -> Rc<[SlotId]> {
+    pub(crate) fn slots(&self) -> Rc<[SlotId]> {
         self.in_flight.slots.clone()
     }
 
     /// Counts the same slots as in flight for longer than this request.
-    pub fn extend(&self) -> InFlight {
+    pub(crate) fn extend(&self) -> InFlight {
         self.in_flight.backends.in_flight(self.slots())
     }
 
     /// Sends a request, and reads its reply after `leading` others. After an error the connection
     /// is unusable.
-    pub async fn send(
+    pub(crate) async fn send(
         self,
         connection: &mut Exclusive,
         raw: &[u8],
@@ -112,7 +112,7 @@ impl Ticket {
 
 impl Executed {
     /// Completes `request`, which is what was sent, like one of a shared connection.
-    pub fn settle(self, request: Request) {
+    pub(crate) fn settle(self, request: Request) {
         if self.is_conflict {
             return request.finish(Reply::Shared(self.reply), Outcome::Answered);
         }

@@ -17,7 +17,7 @@ impl Exclusive {
     /// Sends the first mark that the server accepts, and returns the last reply. A server that is
     /// full or cannot save refuses the mark for the append-only file; it then confirms a later
     /// offset, which proves no less.
-    pub async fn mark(&mut self, is_for_aof: bool) -> Result<Bytes, String> {
+    pub(crate) async fn mark(&mut self, is_for_aof: bool) -> Result<Bytes, String> {
         let (plain, mut last) = (&mut self.connection.plain, Bytes::new());
         for words in MARK_FOR_AOF.iter().filter(|_| is_for_aof) {
             last = plain.call(words).await?;
@@ -31,7 +31,7 @@ impl Exclusive {
     }
 
     /// Waits for replicas. `counts` has one number for `WAIT`, and two for `WAITAOF`.
-    pub async fn wait(&mut self, counts: &[Bytes], timeout: Bytes) -> Result<Bytes, String> {
+    pub(crate) async fn wait(&mut self, counts: &[Bytes], timeout: Bytes) -> Result<Bytes, String> {
         let name = if counts.len() > 1 { "WAITAOF" } else { "WAIT" };
         let words = [&[name.into()], counts, &[timeout]].concat();
         self.connection.plain.call(&words).await

@@ -28,18 +28,18 @@ impl Default for Allowance {
 impl Allowance {
     /// Returns true if any request may overtake. A heavy one could never save up for itself.
     #[inline]
-    pub const fn has_credit(&self) -> bool {
+    pub(crate) const fn has_credit(&self) -> bool {
         self.credit > 0
     }
 
     /// Returns true if a request may overtake without credit.
-    pub const fn has_reserve_for(&self, weight: u64) -> bool {
+    pub(crate) const fn has_reserve_for(&self, weight: u64) -> bool {
         weight <= self.reserve
     }
 
     /// Records that the oldest request is sent.
     #[inline]
-    pub fn earn(&mut self, weight: u64) {
+    pub(crate) fn earn(&mut self, weight: u64) {
         // Weights are estimates. The quarter that is not earned keeps the bound if they are off.
         let earned = weight - weight / 4;
         self.credit = self.credit.saturating_add_unsigned(earned).min(CREDIT_MAX);
@@ -50,7 +50,7 @@ impl Allowance {
 
     /// Records that a request overtakes.
     #[inline]
-    pub const fn spend(&mut self, weight: u64) {
+    pub(crate) const fn spend(&mut self, weight: u64) {
         if !self.has_credit() {
             self.reserve = self.reserve.saturating_sub(weight);
         }

@@ -48,7 +48,7 @@ pub(crate) struct Writes {
 impl Writes {
     /// Adds a write that ends at this byte of the link.
     #[inline]
-    pub const fn add(&mut self, session: u64, end: u64) {
+    pub(crate) const fn add(&mut self, session: u64, end: u64) {
         if self.first == 0 {
             self.first = end;
         }
@@ -56,7 +56,7 @@ impl Writes {
         self.clients.add(session);
     }
 
-    pub const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.last == 0
     }
 }
@@ -115,7 +115,7 @@ pub(crate) struct Batches {
 
 impl Batches {
     /// Starts a link. It does not collect until its master is known to sync.
-    pub fn new(is_tls: bool, distance: u64) -> Self {
+    pub(crate) fn new(is_tls: bool, distance: u64) -> Self {
         Self {
             is_tls,
             distance,
@@ -125,36 +125,36 @@ impl Batches {
 
     /// Returns true if requests may have to wait. Without TLS they collect in the server's socket.
     #[inline]
-    pub const fn collects(&self) -> bool {
+    pub(crate) const fn collects(&self) -> bool {
         self.syncs && self.is_tls
     }
 
     /// Returns how long the master takes for one batch, if it syncs.
     #[inline]
-    pub fn sync(&self) -> Option<u64> {
+    pub(crate) fn sync(&self) -> Option<u64> {
         self.sync.filter(|_| self.syncs)
     }
 
     /// Returns true if the unanswered writes belong to several clients.
-    pub fn has_several_writers(&self) -> bool {
+    pub(crate) fn has_several_writers(&self) -> bool {
         self.in_flight
             .is_some_and(|(writes, _)| writes.clients.len() > 1)
     }
 
     /// Records the master's answer to the question whether it syncs.
-    pub const fn handle_setting(&mut self, syncs: bool) {
+    pub(crate) const fn handle_setting(&mut self, syncs: bool) {
         self.syncs = syncs;
     }
 
     /// Records that the master will not answer that question. With TLS, collecting for a master
     /// that does not sync costs far less than the opposite mistake.
-    pub const fn handle_refusal(&mut self, now: u64) {
+    pub(crate) const fn handle_refusal(&mut self, now: u64) {
         (self.syncs, self.ask_at) = (self.is_tls, now + REFUSED_PAUSE);
     }
 
     /// Records a client's request that has been queued.
     #[inline]
-    pub const fn handle_request(&mut self, session: u64, is_write: bool) {
+    pub(crate) const fn handle_request(&mut self, session: u64, is_write: bool) {
         self.waiting.clients.add(session);
         self.waiting.requests += 1;
         self.waiting.has_write |= is_write;
@@ -166,7 +166,7 @@ impl Batches {
     /// Decides about `bytes` of waiting requests. Call it only if the link [collects].
     ///
     /// [collects]: Self::collects
-    pub fn plan(&mut self, now: u64, bytes: usize) -> Plan {
+    pub(crate) fn plan(&mut self, now: u64, bytes: usize) -> Plan {
         let (sync, full) = (self.sync.unwrap_or(0), bytes / RECORD_BYTES * RECORD_BYTES);
         let Some((_, sent_at)) = self.in_flight else {
             return self.plan_linger(now, full > 0);
@@ -218,13 +218,13 @@ impl Batches {
 
     /// Records that the link has sent all that waited.
     #[inline]
-    pub fn handle_drained(&mut self) {
+    pub(crate) fn handle_drained(&mut self) {
         self.waiting = Waiting::default();
     }
 
     /// Records a batch with writes, after which `unanswered` bytes are in flight. Returns true if
     /// the master is to be asked whether it syncs, because that matters now.
-    pub fn handle_sent(&mut self, now: u64, mut writes: Writes, unanswered: usize) -> bool {
+    pub(crate) fn handle_sent(&mut self, now: u64, mut writes: Writes, unanswered: usize) -> bool {
         let earlier = self.in_flight.map(|(earlier, _)| earlier.clients);
         writes.clients.0 |= earlier.unwrap_or_default().0;
         (self.in_flight, self.linger) = (Some((writes, now)), None);
@@ -241,7 +241,7 @@ impl Batches {
 
     /// Records that all requests are answered that end before this byte of the link.
     #[inline]
-    pub fn handle_replies(&mut self, now: u64, before: u64) {
+    pub(crate) fn handle_replies(&mut self, now: u64, before: u64) {
         if let Some((_, sent_at)) = self.timed.take_if(|(end, _)| *end < before) {
             // A slow command or a queue at the server says little about the next batch.
             let most = self.sync.map_or(u64::MAX, |sync| sync + sync / 8 + 1);

@@ -77,12 +77,12 @@ pub(crate) struct Estimate {
 impl Estimate {
     /// Returns how long it occupies a link on which a byte takes `byte_nanos`, in nanoseconds.
     #[inline]
-    pub const fn weight(self, byte_nanos: u64) -> u64 {
+    pub(crate) const fn weight(self, byte_nanos: u64) -> u64 {
         REQUEST_NANOS + self.cost.micros as u64 * 1000 + self.cost.bytes as u64 * byte_nanos
     }
 
     /// Returns it with at most `bytes`, unless this very request is known to need more.
-    pub fn at_most(mut self, bytes: usize) -> Self {
+    pub(crate) fn at_most(mut self, bytes: usize) -> Self {
         if !self.is_known {
             self.cost.bytes = self.cost.bytes.min(Cost::bytes_of(bytes, 0));
         }
@@ -90,7 +90,7 @@ impl Estimate {
     }
 
     /// Returns its execution time.
-    pub const fn micros(self) -> u64 {
+    pub(crate) const fn micros(self) -> u64 {
         self.cost.micros as u64
     }
 
@@ -107,7 +107,7 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    pub fn new(estimate: Estimate, raw: &[u8]) -> Self {
+    pub(super) fn new(estimate: Estimate, raw: &[u8]) -> Self {
         let mut hasher = DefaultHasher::new();
         (raw.len(), &raw[..raw.len().min(PREFIX_BYTES)]).hash(&mut hasher);
         Self {
@@ -179,7 +179,7 @@ pub(crate) struct Costs {
 impl Costs {
     /// Predicts the cost of an encoded request.
     #[inline(always)]
-    pub fn estimate(&mut self, raw: &[u8], now: u64) -> Estimate {
+    pub(crate) fn estimate(&mut self, raw: &[u8], now: u64) -> Estimate {
         let id = kind_id(raw);
         let index = self.kinds.iter().position(|kind| kind.id == id);
         let index = index.unwrap_or_else(|| self.add_kind(id, raw));
@@ -200,7 +200,7 @@ impl Costs {
 
     /// Lowers an estimate to what its command has taken for this session.
     #[inline]
-    pub fn for_session(&self, mut estimate: Estimate, session: u64) -> Estimate {
+    pub(crate) fn for_session(&self, mut estimate: Estimate, session: u64) -> Estimate {
         if estimate.cost.micros > STEADY_MICROS && !estimate.is_known {
             let kind = self.kinds[usize::from(estimate.kind)].id;
             let own = self.own.get(Own::place(session, kind));
@@ -334,12 +334,12 @@ impl Costs {
     }
 
     /// Records that the server has closed a link for the same reads again.
-    pub const fn handle_output_limit(&mut self, now: u64) {
+    pub(crate) const fn handle_output_limit(&mut self, now: u64) {
         self.has_limit_until = now + EXPENSIVE_FOR;
     }
 
     /// Records that the server may have closed a link because of this request.
-    pub fn handle_broken_link(&mut self, raw: &[u8], now: u64) {
+    pub(crate) fn handle_broken_link(&mut self, raw: &[u8], now: u64) {
         let subject = Subject::new(self.estimate(raw, now), raw);
         self.remember(subject, now).0.breaks_link = true;
     }

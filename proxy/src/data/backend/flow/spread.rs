@@ -50,7 +50,7 @@ pub(crate) struct Spread {
 
 impl Spread {
     /// Records a batch of any link.
-    pub fn handle_batch(&mut self, load: Load) {
+    pub(crate) fn handle_batch(&mut self, load: Load) {
         let tally = &mut self.tally;
         let records = load.bytes.div_ceil(RECORD_BYTES) as u64;
         tally.all += 1;
@@ -63,7 +63,7 @@ impl Spread {
     }
 
     /// Returns the number of links that is wanted, while `width` are in use.
-    pub fn poll(&mut self, now: u64, width: u8) -> u8 {
+    pub(crate) fn poll(&mut self, now: u64, width: u8) -> u8 {
         if self.tally.all >= BATCHES_MIN || now >= self.decided_at + NEEDLESS_AFTER {
             let tally = std::mem::take(&mut self.tally);
             let is_common = |count: u32| count > 1 && 4 * count >= tally.all;

@@ -113,38 +113,38 @@ impl<T> Default for Turns<T> {
 }
 
 impl<T> Turns<T> {
-    pub const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.len
     }
 
-    pub const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns true if some entry is pinned.
-    pub fn has_pinned(&self) -> bool {
+    pub(crate) fn has_pinned(&self) -> bool {
         !self.pinned.is_empty() || self.is_next_pinned()
     }
 
     /// Returns true if a new entry of this session would have to follow another one.
-    pub fn has_pinned_or(&self, session: u64) -> bool {
+    pub(crate) fn has_pinned_or(&self, session: u64) -> bool {
         self.by_session.contains_key(&session) || self.has_pinned()
     }
 
     /// Iterates over all entries, session by session.
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         let entries = self.lines.values().flat_map(|line| &line.entries);
         entries.map(|entry| &entry.item)
     }
 
     /// Iterates over the first entry of each session, with the number of its entries.
-    pub fn heads(&self) -> impl Iterator<Item = (&T, usize)> {
+    pub(crate) fn heads(&self) -> impl Iterator<Item = (&T, usize)> {
         let lines = self.lines.values();
         lines.filter_map(|line| Some((&line.entries.front()?.item, line.entries.len())))
     }
 
     /// Iterates over the entries of a session.
-    pub fn line_of(&self, session: u64) -> impl Iterator<Item = &T> {
+    pub(crate) fn line_of(&self, session: u64) -> impl Iterator<Item = &T> {
         let line = self.by_session.get(&session).map(|key| &self.lines[*key]);
         let entries = line.into_iter().flat_map(|line| &line.entries);
         entries.map(|entry| &entry.item)
@@ -152,7 +152,7 @@ impl<T> Turns<T> {
 
     /// Appends an entry to the line of its session.
     #[inline]
-    pub fn push(&mut self, session: u64, item: T) {
+    pub(crate) fn push(&mut self, session: u64, item: T) {
         self.arrivals += 1;
         self.len += 1;
         let entry = Entry {
@@ -188,7 +188,7 @@ impl<T> Turns<T> {
 
     /// Pins the entries of a session up to the last one for which `test` holds, and no others.
     /// That ends its suspension.
-    pub fn pin(&mut self, session: u64, test: impl Fn(&T) -> bool) {
+    pub(crate) fn pin(&mut self, session: u64, test: impl Fn(&T) -> bool) {
         self.end_turn();
         let Some(&key) = self.by_session.get(&session) else {
             return;
@@ -203,13 +203,13 @@ impl<T> Turns<T> {
 
     /// Iterates over the line of the entry that [`Self::peek`] has returned.
     #[inline]
-    pub fn line(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn line(&self) -> impl Iterator<Item = &T> {
         let entries = self.turn.map(|turn| self.lines[turn.line].entries.iter());
         entries.unwrap_or_default().map(|entry| &entry.item)
     }
 
     /// Suspends the line of the entry that [`Self::peek`] has returned.
-    pub fn suspend(&mut self) {
+    pub(crate) fn suspend(&mut self) {
         if let Some(turn) = self.turn {
             self.lines[turn.line].is_suspended = true;
         }
@@ -217,7 +217,7 @@ impl<T> Turns<T> {
     }
 
     /// Ends the suspension of all lines.
-    pub fn resume_all(&mut self) {
+    pub(crate) fn resume_all(&mut self) {
         self.end_turn();
         let suspended = self.lines.iter().filter(|(_, line)| line.is_suspended);
         for key in Vec::from_iter(suspended.map(|(key, _)| key)) {
@@ -227,14 +227,14 @@ impl<T> Turns<T> {
     }
 
     /// Returns true if the entry that [`Self::peek`] has returned is pinned.
-    pub fn is_next_pinned(&self) -> bool {
+    pub(crate) fn is_next_pinned(&self) -> bool {
         self.turn
             .is_some_and(|turn| self.lines[turn.line].is_pinned())
     }
 
     /// Returns the entry that goes next. Either [`Self::pop`] or [`Self::end_turn`] must follow.
     #[inline]
-    pub fn peek(&mut self, weigh: impl FnMut(&T) -> u64) -> Option<&T> {
+    pub(crate) fn peek(&mut self, weigh: impl FnMut(&T) -> u64) -> Option<&T> {
         if self.turn.is_none() || !self.pinned.is_empty() {
             self.begin_turn(weigh);
         }
@@ -242,7 +242,7 @@ impl<T> Turns<T> {
     }
 
     /// Like [`Self::peek`], for the oldest pinned entry. It needs no allowance.
-    pub fn peek_pinned(&mut self) -> Option<&T> {
+    pub(crate) fn peek_pinned(&mut self) -> Option<&T> {
         self.end_turn();
         let line = *self.pinned.values().next()?;
         self.unlist(line);
@@ -296,7 +296,7 @@ impl<T> Turns<T> {
 
     /// Removes the entry that [`Self::peek`] has returned, and charges its session.
     #[inline]
-    pub fn pop(&mut self, weight: u64) -> Option<T> {
+    pub(crate) fn pop(&mut self, weight: u64) -> Option<T> {
         let turn = self.turn.as_mut()?;
         let line = &mut self.lines[turn.line];
         let entry = line.entries.pop_front()?;
@@ -314,7 +314,7 @@ impl<T> Turns<T> {
     }
 
     /// Ends the present turn, so that a session that arrives meanwhile need not wait for it.
-    pub fn end_turn(&mut self) {
+    pub(crate) fn end_turn(&mut self) {
         let Some(turn) = self.turn.take() else {
             return;
         };
@@ -333,7 +333,7 @@ impl<T> Turns<T> {
     }
 
     /// Removes the entries for which `test` holds, and returns them in the order of their arrival.
-    pub fn take_if(&mut self, test: impl Fn(&T) -> bool) -> Vec<T> {
+    pub(crate) fn take_if(&mut self, test: impl Fn(&T) -> bool) -> Vec<T> {
         self.end_turn();
         let mut taken = Vec::new();
         let is_affected = |line: &Line<T>| line.entries.iter().any(|entry| test(&entry.item));

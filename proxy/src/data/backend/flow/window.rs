@@ -137,18 +137,18 @@ impl Window {
     }
 
     /// Returns the delay of a reply from an idle server.
-    pub fn round_trip(&self) -> u64 {
+    pub(crate) fn round_trip(&self) -> u64 {
         self.round_trip.current.min(self.round_trip.previous)
     }
 
     /// Returns the nanoseconds that a byte occupies the link.
     #[inline]
-    pub const fn byte_nanos(&self) -> u64 {
+    pub(crate) const fn byte_nanos(&self) -> u64 {
         self.byte_nanos
     }
 
     /// Returns true if no request of a client is in flight.
-    pub const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.in_flight.requests == 0
     }
 
@@ -164,7 +164,7 @@ impl Window {
 
     /// Sets the limits for the write that is collected now.
     #[inline]
-    pub fn begin_write(&mut self, now: u64) {
+    pub(crate) fn begin_write(&mut self, now: u64) {
         let round_trip = self.round_trip().min(ROUND_TRIP_MAX);
         self.limit = Load {
             micros: WORK_MICROS + round_trip + WORK_ROUND_TRIPS * self.distance.min(round_trip),
@@ -211,7 +211,7 @@ impl Window {
 
     /// Records a write that was not empty. `was_idle` is true if no reply was expected before.
     #[inline]
-    pub fn end_write(&mut self, was_idle: bool, now: u64) {
+    pub(crate) fn end_write(&mut self, was_idle: bool, now: u64) {
         if was_idle {
             self.awaited_since = Some(now);
         }
@@ -227,7 +227,7 @@ impl Window {
 
     /// Records that bytes have arrived, before their replies are handled.
     #[inline]
-    pub fn handle_input(&mut self, now: u64) {
+    pub(crate) fn handle_input(&mut self, now: u64) {
         let Some(since) = self.awaited_since.take() else {
             return;
         };

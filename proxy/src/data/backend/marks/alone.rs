@@ -26,7 +26,7 @@ enum Progress {
 }
 
 impl Presence {
-    pub fn is_proven(&self) -> bool {
+    pub(crate) fn is_proven(&self) -> bool {
         self.0.get() == Progress::Answered
     }
 }

@@ -27,7 +27,7 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(600);
 
 /// The marks of a link that has ended. Its subscriptions continue.
 #[derive(Debug)]
-pub struct Evidence {
+pub(crate) struct Evidence {
     set: Arc<InSyncSet>,
     pub sent: marks::Marks,
     subscribers: Vec<Subscriber>,
@@ -37,12 +37,12 @@ pub struct Evidence {
 
 impl Evidence {
     /// Asks all members how much they have received.
-    pub fn sample(&self) {
+    pub(crate) fn sample(&self) {
         self.subscribers.iter().for_each(Subscriber::ask);
     }
 
     /// Returns the proof for the master of `conn`, if there is one. Its lease must last.
-    pub fn poll_proof(&self, conn: &Conn) -> Poll<Option<Resolver>> {
+    pub(crate) fn poll_proof(&self, conn: &Conn) -> Poll<Option<Resolver>> {
         let Some(new) = conn.marks.state.borrow().set.clone() else {
             return Poll::Ready(None);
         };
@@ -66,12 +66,12 @@ impl Evidence {
 impl Marks {
     /// Returns true if a mark is needed to show that the master is not busy.
     #[inline]
-    pub fn is_stale(&self, now: Time) -> bool {
+    pub(crate) fn is_stale(&self, now: Time) -> bool {
         now.since(self.state.borrow().marked_at) > REFRESH_AFTER
     }
 
     /// Records the reply to what has ended at byte `end` of the link, which may be a mark.
-    pub fn note_reply(&self, end: u64, reply: &[u8]) {
+    pub(crate) fn note_reply(&self, end: u64, reply: &[u8]) {
         if let Some(start) = end.checked_sub(size_of::<Mark>() as u64) {
             self.state
                 .borrow_mut()
@@ -82,7 +82,7 @@ impl Marks {
 
     /// Records a reply that does not wait for the set.
     #[inline]
-    pub fn note_overtaker(&self, request: &Request, end: u64) {
+    pub(crate) fn note_overtaker(&self, request: &Request, end: u64) {
         let state = &mut *self.state.borrow_mut();
         if !state.writes.is_empty()
             && let Some(session) = request.session()
@@ -94,12 +94,12 @@ impl Marks {
     }
 
     /// Returns [`InSyncSet::lineage`] of the last lease.
-    pub fn lineage(&self) -> Option<NonZeroU32> {
+    pub(crate) fn lineage(&self) -> Option<NonZeroU32> {
         self.state.borrow().set.as_deref().map(InSyncSet::lineage)
     }
 
     /// Takes the evidence, if any member could give a proof.
-    pub fn take_evidence(&self) -> Option<Evidence> {
+    pub(crate) fn take_evidence(&self) -> Option<Evidence> {
         let mut state = self.state.borrow_mut();
         Some(Evidence {
             set: state
@@ -113,7 +113,7 @@ impl Marks {
     }
 
     /// Takes the replies for which `test` holds, with the positions of their requests' ends.
-    pub fn take_if(&self, test: impl Fn(&Answered) -> bool) -> Vec<(u64, Answered)> {
+    pub(crate) fn take_if(&self, test: impl Fn(&Answered) -> bool) -> Vec<(u64, Answered)> {
         let writes = &mut self.state.borrow_mut().writes;
         let (taken, kept): (VecDeque<_>, _) = writes.drain(..).partition(|it| test(&it.1));
         *writes = kept;

@@ -60,7 +60,7 @@ struct Shared {
 }
 
 impl Subscriber {
-    pub fn start(backends: &Rc<Backends>, conn: &Rc<Conn>, member: &Member) -> Self {
+    pub(super) fn start(backends: &Rc<Backends>, conn: &Rc<Conn>, member: &Member) -> Self {
         let shared = Rc::new(Shared {
             member: member.clone(),
             witness: RefCell::default(),
@@ -79,42 +79,42 @@ impl Subscriber {
         }
     }
 
-    pub fn member(&self) -> &Member {
+    pub(crate) fn member(&self) -> &Member {
         &self.shared.member
     }
 
     #[inline]
-    pub fn witness(&self) -> Ref<'_, Witness> {
+    pub(crate) fn witness(&self) -> Ref<'_, Witness> {
         self.shared.witness.borrow()
     }
 
     /// Returns true if [`Self::ask`] can be answered.
-    pub fn is_sampled(&self) -> bool {
+    pub(crate) fn is_sampled(&self) -> bool {
         self.shared.is_sampled.get()
     }
 
     /// Asks the member for a sample.
-    pub fn ask(&self) {
+    pub(super) fn ask(&self) {
         self.shared.wants_sample.notify_one();
     }
 
-    pub fn is_of(&self, members: &[Member]) -> bool {
+    pub(super) fn is_of(&self, members: &[Member]) -> bool {
         members.contains(self.member())
     }
 
     /// Returns true if the member is known to have a write.
     #[inline]
-    pub fn has(&self, write: Place) -> bool {
+    pub(super) fn has(&self, write: Place) -> bool {
         self.witness().has(write.end) || self.voucher.covers(write.reply)
     }
 
     /// Returns true if a `SPUBLISH` at the master has arrived on the present connection.
-    pub fn receives_shard_marks(&self) -> bool {
+    pub(crate) fn receives_shard_marks(&self) -> bool {
         self.shared.receives_shard_marks.get()
     }
 
     #[inline]
-    pub fn path(&self) -> Path {
+    pub(super) fn path(&self) -> Path {
         match (self.shared.has_failed.get(), self.shared.overtaken_at.get()) {
             (true, _) => Path::Failed,
             (false, Some(_)) => Path::Overtaken,
@@ -124,13 +124,13 @@ impl Subscriber {
 
     /// Returns true if writes may have to be confirmed through the sentinels.
     #[inline]
-    pub fn needs_sentinels(&self) -> bool {
+    pub(crate) fn needs_sentinels(&self) -> bool {
         self.voucher.is_open() || self.path() != Path::Direct
     }
 
     /// Records that a sentinel has vouched for a write whose mark has not arrived. A connection
     /// whose packets are dropped shows no other sign of that.
-    pub fn note_overtaken(&mut self, backends: &Rc<Backends>, conn: &Rc<Conn>) {
+    pub(crate) fn note_overtaken(&mut self, backends: &Rc<Backends>, conn: &Rc<Conn>) {
         let now = backends.local.now();
         let since = self.shared.overtaken_at.get().unwrap_or(now);
         self.shared.overtaken_at.set(Some(since));
@@ -142,11 +142,11 @@ impl Subscriber {
     }
 
     /// Notes that the member is reported to the sentinels. Returns true the first time.
-    pub fn report(&self) -> bool {
+    pub(crate) fn report(&self) -> bool {
         !self.shared.was_reported.replace(true)
     }
 
-    pub fn was_reported(&self) -> bool {
+    pub(crate) fn was_reported(&self) -> bool {
         self.shared.was_reported.get()
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct Options {
 
 impl Options {
     /// Parses the words after `ON`. `before` has the options if tracking is already on.
-    pub fn parse<'a>(
+    pub(super) fn parse<'a>(
         mut words: impl Iterator<Item = &'a [u8]>,
         before: Option<&Self>,
     ) -> Result<Self, String> {

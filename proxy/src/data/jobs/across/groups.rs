@@ -36,7 +36,7 @@ pub(super) struct Watch<'a> {
 impl Group {
     /// Waits until the master of each key can be read, and returns the groups ordered by master.
     /// Jobs take exclusive connections in that order, so they cannot deadlock.
-    pub async fn all(task: &Task, plan: &Plan) -> Result<Vec<Self>, Failure> {
+    pub(super) async fn all(task: &Task, plan: &Plan) -> Result<Vec<Self>, Failure> {
         let mut found = BTreeMap::<BackendId, (BTreeSet<SlotId>, Vec<Bytes>)>::new();
         let mut masters = BTreeMap::new();
         for key in plan.sources().into_iter().chain(&plan.destination) {
@@ -59,12 +59,12 @@ impl Group {
         Ok(found.into_iter().map(group).collect())
     }
 
-    pub fn to(&self) -> To {
+    pub(crate) fn to(&self) -> To {
         To::Slots(self.slots.clone())
     }
 
     /// Runs read-only commands as one transaction. A full server before Redis 7.2 refuses that.
-    pub async fn read_atomically(
+    pub(crate) async fn read_atomically(
         &self,
         task: &Task,
         commands: &[Bytes],
@@ -74,7 +74,7 @@ impl Group {
     }
 
     /// Sends a read-only command for each source at once, and returns a future for their replies.
-    pub fn read_each<C: Fn(&[u8]) -> Bytes>(
+    pub(crate) fn read_each<C: Fn(&[u8]) -> Bytes>(
         &self,
         task: &Task,
         command: C,
@@ -100,7 +100,7 @@ impl Group {
 
     /// Returns a future for the memory of the sources. `samples` is the number of elements from
     /// which the server estimates it, and 0 for all.
-    pub fn measure(
+    pub(crate) fn measure(
         &self,
         task: &Task,
         samples: &'static [u8],
@@ -117,7 +117,7 @@ impl Group {
 
 impl<'a> Watch<'a> {
     /// Watches the destination, and the sources of all groups but one.
-    pub async fn begin(
+    pub(super) async fn begin(
         task: &Task,
         groups: &'a [Group],
         unwatched: usize,
@@ -146,7 +146,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Ends the watches, and fails unless all keys are unchanged and still at these servers.
-    pub async fn verify(task: &Task, watches: Vec<Self>) -> Result<(), Stop> {
+    pub(crate) async fn verify(task: &Task, watches: Vec<Self>) -> Result<(), Stop> {
         let verify = async |mut watch: Self| {
             let group = watch.group;
             let order = Order::transaction(group.to(), Access::ReadMaster, &[]);

@@ -14,7 +14,7 @@ impl Layout {
     /// `sizes` has the bytes of the sources of each group, at least two. `contended` is where the
     /// previous attempt saw a change. A read avoids the `unwritable` groups. Fails with the number
     /// of bytes to transfer if that exceeds `limit`.
-    pub fn choose(
+    pub(crate) fn choose(
         sizes: &[u64],
         destination: Option<usize>,
         contended: Option<usize>,
@@ -40,12 +40,12 @@ impl Layout {
 
     /// Returns true if the sources of a group are dumped and restored. A store cannot be undone, so
     /// it uses the sources of its own group in place only if they are watched.
-    pub const fn transfers(self, group: usize) -> bool {
+    pub(crate) const fn transfers(self, group: usize) -> bool {
         group != self.runner || (self.is_store && group == self.unwatched)
     }
 
     /// Returns true if the command itself reads the unwatched sources.
-    pub const fn reads_in_place(self) -> bool {
+    pub(crate) const fn reads_in_place(self) -> bool {
         !self.transfers(self.unwatched)
     }
 

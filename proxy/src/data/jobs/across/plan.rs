@@ -46,7 +46,7 @@ pub(super) struct Dump {
 
 impl Plan {
     /// Returns the plan for a request with a valid number of arguments, if it has one.
-    pub fn new(command: Command, words: &[&[u8]]) -> Option<Self> {
+    pub(crate) fn new(command: Command, words: &[&[u8]]) -> Option<Self> {
         let mut sources: Vec<usize> = command.keys().positions(words)?.collect();
         let (first, last) = (*sources.first()?, *sources.last()?);
         let has_pattern = || (2..words.len()).any(|at| at != last && words[at].contains(&b'*'));
@@ -77,7 +77,7 @@ impl Plan {
     }
 
     /// Returns the number of its keys, with repetitions.
-    pub fn keys(&self) -> usize {
+    pub(crate) fn keys(&self) -> usize {
         self.sources.len() + usize::from(self.destination.is_some())
     }
 

@@ -54,7 +54,7 @@ pub(crate) struct Blocked {
 
 impl Blocked {
     /// Parses a request with a valid number of arguments. The error is the reply.
-    pub fn parse(form: Form, command: Command, args: Vec<Bytes>) -> Result<Self, Bytes> {
+    pub(crate) fn parse(form: Form, command: Command, args: Vec<Bytes>) -> Result<Self, Bytes> {
         let positions: Vec<usize> = command
             .keys()
             .positions(&args[..])

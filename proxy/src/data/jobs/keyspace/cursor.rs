@@ -65,7 +65,7 @@ impl Position {
     ///
     /// A server counts with reversed bits, so dropping the high bits of its cursor repeats a few
     /// buckets and skips none.
-    pub const fn is_passed_by(self, next: u64) -> bool {
+    pub(crate) const fn is_passed_by(self, next: u64) -> bool {
         next == 0 || SERVER.put(next) != self.server
     }
 }

@@ -17,12 +17,16 @@ pub(super) struct KeyList {
 }
 
 impl KeyList {
-    pub const fn len(&self) -> usize {
+    pub(super) const fn len(&self) -> usize {
         self.len
     }
 
     /// Appends the keys of an encoded array for which `keep` holds.
-    pub fn extend(&mut self, array: &[u8], keep: impl Fn(&[u8]) -> bool) -> Result<(), Failure> {
+    pub(super) fn extend(
+        &mut self,
+        array: &[u8],
+        keep: impl Fn(&[u8]) -> bool,
+    ) -> Result<(), Failure> {
         let body = after_header(b'*', array).ok_or_else(bad_reply)?;
         for element in split(body) {
             let key = after_header(b'$', element).and_then(|it| it.strip_suffix(b"\r\n"));
@@ -35,17 +39,17 @@ impl KeyList {
     }
 
     /// Returns one key as a reply.
-    pub fn get(&self, index: usize) -> Option<Bytes> {
+    pub(super) fn get(&self, index: usize) -> Option<Bytes> {
         split(&self.encoded).nth(index).map(Bytes::copy_from_slice)
     }
 
     /// Returns the reply to `KEYS`.
-    pub fn into_array(self) -> Bytes {
+    pub(crate) fn into_array(self) -> Bytes {
         self.into_reply(Vec::new())
     }
 
     /// Returns the reply to `SCAN`.
-    pub fn into_page(self, cursor: u64) -> Bytes {
+    pub(crate) fn into_page(self, cursor: u64) -> Bytes {
         let mut start = Vec::new();
         write_array(&mut start, 2);
         write_bulk(&mut start, cursor.to_string().as_bytes());

@@ -22,13 +22,13 @@ pub(crate) struct Scan(pub Vec<Bytes>);
 impl Scan {
     /// Returns true for one of these commands.
     #[inline]
-    pub fn is(command: Command) -> bool {
+    pub(crate) fn is(command: Command) -> bool {
         command.access() == Access::ReadMaster
             && matches!(command.name(), "HSCAN" | "SSCAN" | "ZSCAN")
     }
 
     /// Returns one page.
-    pub async fn run(self, task: Task, slot: SlotId) -> Answer {
+    pub(crate) async fn run(self, task: Task, slot: SlotId) -> Answer {
         rebinding(async || {
             let route = wait_for_route(&task, slot).await?;
             let (Hold::Moving, Some(migration), Some(target)) =
@@ -73,7 +73,7 @@ impl Scan {
     }
 
     /// Returns the request for a server. The server reports a cursor that is not a number.
-    pub fn encode(&self, process: Process) -> Bytes {
+    pub(crate) fn encode(&self, process: Process) -> Bytes {
         let mut words = self.0.clone();
         if let Some(word) = words.get_mut(2)
             && let Some(cursor) = parse_number(word)
@@ -84,7 +84,7 @@ impl Scan {
     }
 
     /// Converts a server's reply.
-    pub fn page(process: Process, reply: Bytes) -> Answer {
+    pub(crate) fn page(process: Process, reply: Bytes) -> Answer {
         if reply.starts_with(b"-") || reply.starts_with(b"*2\r\n$1\r\n0\r\n") {
             return Ok(reply);
         }

@@ -41,7 +41,7 @@ pub(super) struct Owner {
 
 impl Owner {
     /// Sends a command that runs only while one master has all the slots.
-    pub fn send(
+    pub(super) fn send(
         &self,
         task: &Task,
         access: Access,
@@ -54,14 +54,14 @@ impl Owner {
     }
 
     /// Returns true if the same master still owns all the slots.
-    pub fn is_current(&self, table: &Table) -> bool {
+    pub(crate) fn is_current(&self, table: &Table) -> bool {
         self.slots.iter().map(|it| table.route(*it)).all(|route| {
             route.master == Some(self.master) && route.wire.backend_addr_epoch == self.epoch
         })
     }
 
     /// Returns true if a key of its master belongs to the database, and is not a copy.
-    pub fn shows(&self, key: &[u8], is_pinned: bool) -> bool {
+    pub(crate) fn shows(&self, key: &[u8], is_pinned: bool) -> bool {
         let is_owned = || self.slots.binary_search(&SlotId::of_key(key)).is_ok();
         is_pinned || (is_owned() && !key.starts_with(TEMPORARY))
     }

@@ -31,7 +31,7 @@ pub(crate) enum Listing {
 
 impl Listing {
     /// Returns `None` for a command that lists neither keys nor servers.
-    pub const fn of(command: Command) -> Option<Self> {
+    pub(crate) const fn of(command: Command) -> Option<Self> {
         match command.handling() {
             Handling::Keyspace(Keyspace::Keys) => Some(Self::Keys),
             Handling::Keyspace(Keyspace::Scan) | Handling::Special(Special::SlotsScan) => {
@@ -45,13 +45,13 @@ impl Listing {
     }
 
     /// Sends a request to the master of `slot`, and filters its reply.
-    pub async fn forward(self, task: Task, slot: SlotId, raw: Bytes) -> Answer {
+    pub(crate) async fn forward(self, task: Task, slot: SlotId, raw: Bytes) -> Answer {
         let reply = task.send(slot, Access::ReadMaster, raw).await?;
         self.filter(&task, task.db, reply)
     }
 
     /// Like [`Listing::forward`], to the first master that is reachable.
-    pub async fn forward_to_any(self, task: Task, raw: Bytes) -> Answer {
+    pub(crate) async fn forward_to_any(self, task: Task, raw: Bytes) -> Answer {
         let slot = task.router.slot_of_any_master(Head {
             len: raw.len(),
             access: Access::ReadMaster,
@@ -83,7 +83,7 @@ impl Listing {
     }
 
     /// Filters a reply from database `db`.
-    pub fn filter(self, task: &Task, db: u16, reply: Bytes) -> Answer {
+    pub(crate) fn filter(self, task: &Task, db: u16, reply: Bytes) -> Answer {
         let sees = |key: &[u8]| task.session.sees_key(db, key);
         let mut keys = KeyList::default();
         let shown = match self {

@@ -31,22 +31,22 @@ pub(super) enum After {
 }
 
 impl Backlog {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.reads.is_empty() && self.due.is_empty()
     }
 
-    pub fn read(&mut self, key: Bytes, place: u64) {
+    pub(super) fn read(&mut self, key: Bytes, place: u64) {
         self.reads.insert(key, place);
         self.last_read = self.last_read.max(place);
     }
 
     /// Invalidates a key after the reply at `place`.
-    pub fn defer(&mut self, key: Bytes, place: u64, after: After) {
+    pub(crate) fn defer(&mut self, key: Bytes, place: u64, after: After) {
         self.due.insert((place, key, after));
     }
 
     /// Returns true if the invalidation of a key has to wait for a reply, and keeps it until then.
-    pub fn holds_back(&mut self, key: &Bytes, head: u64) -> bool {
+    pub(crate) fn holds_back(&mut self, key: &Bytes, head: u64) -> bool {
         let place = self.reads.get(key).copied().filter(|place| *place >= head);
         self.due
             .extend(place.map(|place| (place, key.clone(), After::Read)));
@@ -54,14 +54,14 @@ impl Backlog {
     }
 
     /// Invalidates each key that is being read, after its reply.
-    pub fn defer_reads(&mut self, head: u64) {
+    pub(crate) fn defer_reads(&mut self, head: u64) {
         let reads = self.reads.iter().filter(|(_, place)| **place >= head);
         self.due
             .extend(reads.map(|(key, at)| (*at, key.clone(), After::Read)));
     }
 
     /// The queued commands are answered at `place`.
-    pub fn end_transaction(&mut self, place: u64) {
+    pub(crate) fn end_transaction(&mut self, place: u64) {
         let reads = self.reads.values_mut();
         reads.for_each(|at| *at = place.min(*at));
         self.last_read = self.last_read.min(place);
@@ -71,7 +71,7 @@ impl Backlog {
     }
 
     /// Returns the keys whose invalidation no longer has to wait.
-    pub fn take_due(&mut self, head: u64) -> Vec<(Bytes, After)> {
+    pub(crate) fn take_due(&mut self, head: u64) -> Vec<(Bytes, After)> {
         // This runs after each reply, so it must not visit all reads of a long transaction.
         if self.last_read < head {
             (self.reads, self.kept_reads) = (HashMap::new(), 0);

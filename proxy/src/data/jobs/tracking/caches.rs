@@ -46,7 +46,7 @@ pub(super) struct Members(pub RefCell<BTreeMap<u64, Weak<Cache>>>);
 pub(super) struct Background(AbortHandle);
 
 impl Caches {
-    pub fn of_worker(backends: &Rc<Backends>) -> Rc<Self> {
+    pub(crate) fn of_worker(backends: &Rc<Backends>) -> Rc<Self> {
         if let Some(caches) = CACHES.with_borrow(Weak::upgrade) {
             return caches;
         }
@@ -68,7 +68,7 @@ impl Caches {
     }
 
     /// Evicts keys of the clients that have the most, until all are within the limit.
-    pub fn evict(&self) {
+    pub(crate) fn evict(&self) {
         let local = &self.backends.local;
         let workers = local.shared.started().count().max(1);
         let limit = local.settings.proxy_max_tracking_bytes.as_usize() / workers;
@@ -85,7 +85,7 @@ impl Caches {
         }
     }
 
-    pub fn warn(&self, reason: &str) {
+    pub(crate) fn warn(&self, reason: &str) {
         if self.warnings.is_due() {
             tracing::warn!(
                 reason,
@@ -96,26 +96,26 @@ impl Caches {
 }
 
 impl Members {
-    pub fn insert(&self, cache: &Rc<Cache>) {
+    pub(super) fn insert(&self, cache: &Rc<Cache>) {
         let mut all = self.0.borrow_mut();
         all.insert(cache.session.id, Rc::downgrade(cache));
     }
 
-    pub fn remove(&self, cache: &Cache) {
+    pub(super) fn remove(&self, cache: &Cache) {
         self.0.borrow_mut().remove(&cache.session.id);
     }
 
-    pub fn all(&self) -> Vec<Rc<Cache>> {
+    pub(super) fn all(&self) -> Vec<Rc<Cache>> {
         self.0.borrow().values().filter_map(Weak::upgrade).collect()
     }
 
-    pub fn flush(&self) {
+    pub(super) fn flush(&self) {
         self.all().iter().for_each(|cache| cache.flush());
     }
 }
 
 impl Background {
-    pub fn spawn(task: impl Future<Output = ()> + 'static) -> Self {
+    pub(super) fn spawn(task: impl Future<Output = ()> + 'static) -> Self {
         Self(tokio::task::spawn_local(task).abort_handle())
     }
 }

@@ -39,7 +39,7 @@ enum State {
 
 impl Feed {
     /// Returns the feed for sorted prefixes, or `None` if there are too many others.
-    pub fn get(caches: &Rc<Caches>, prefixes: Rc<[Bytes]>) -> Option<Rc<Self>> {
+    pub(super) fn get(caches: &Rc<Caches>, prefixes: Rc<[Bytes]>) -> Option<Rc<Self>> {
         let mut feeds = caches.feeds.borrow_mut();
         feeds.retain(|_, feed| feed.strong_count() > 0);
         if let Some(feed) = feeds.get(&prefixes) {
@@ -61,7 +61,7 @@ impl Feed {
     }
 
     /// Connects to new masters, and disconnects from former ones.
-    pub fn follow_masters(self: &Rc<Self>) {
+    pub(crate) fn follow_masters(self: &Rc<Self>) {
         let backends = &self.caches.backends;
         let table = backends.table.borrow().clone();
         let mut links = self.links.borrow_mut();
@@ -77,7 +77,7 @@ impl Feed {
     }
 
     /// Waits until the first attempt to connect to each master has ended.
-    pub async fn settled(&self) {
+    pub(crate) async fn settled(&self) {
         let is_new = || self.links.borrow().values().any(|it| it.0 == State::New);
         while is_new() {
             self.changed.notified().await;
@@ -85,7 +85,7 @@ impl Feed {
     }
 
     /// Returns true if the changes at a master are being received.
-    pub fn is_open(&self, master: BackendId) -> bool {
+    pub(crate) fn is_open(&self, master: BackendId) -> bool {
         let links = self.links.borrow();
         links.get(&master).is_some_and(|it| it.0 == State::Open)
     }

@@ -67,7 +67,7 @@ impl Pending {
 
 impl Redirect {
     /// Finds the client `to`, which must belong to `owner`.
-    pub async fn open(task: &Task, to: u64, owner: String) -> Result<Self, Failure> {
+    pub(crate) async fn open(task: &Task, to: u64, owner: String) -> Result<Self, Failure> {
         let probe = Signal {
             to,
             owner: Some(owner),
@@ -81,7 +81,7 @@ impl Redirect {
     }
 
     /// Invalidates some keys, or all.
-    pub fn push(&self, keys: Option<Vec<Bytes>>) {
+    pub(crate) fn push(&self, keys: Option<Vec<Bytes>>) {
         let mut pending = self.0.pending.borrow_mut();
         pending.is_all |= keys.is_none();
         for key in keys.into_iter().flatten() {

@@ -22,11 +22,11 @@ pub(super) struct Untracked {
 }
 
 impl Untracked {
-    pub const fn bytes(&self) -> usize {
+    pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn insert(&mut self, db: Option<u16>, key: Bytes) {
+    pub(super) fn insert(&mut self, db: Option<u16>, key: Bytes) {
         let len = KEY_BYTES + key.len();
         if self.keys.insert((db, key), true).is_none() {
             self.bytes += len;
@@ -34,7 +34,7 @@ impl Untracked {
     }
 
     /// Returns the keys to name again. New ones wait for the next call.
-    pub fn tick(&mut self, is_trackable: impl Fn(u16, &[u8]) -> bool) -> Vec<Bytes> {
+    pub(crate) fn tick(&mut self, is_trackable: impl Fn(u16, &[u8]) -> bool) -> Vec<Bytes> {
         let mut named = Vec::new();
         self.keys.retain(|(db, key), is_new| {
             let is_due = !std::mem::take(is_new) && db.is_none_or(|db| is_trackable(db, key));
@@ -51,7 +51,7 @@ impl Untracked {
     }
 
     /// Removes one of each `part` keys, and returns them.
-    pub fn take(&mut self, part: usize) -> Vec<Bytes> {
+    pub(super) fn take(&mut self, part: usize) -> Vec<Bytes> {
         let count = self.keys.len().div_ceil(part);
         let taken = self.keys.extract_if(|_, _| true).take(count);
         let taken = Vec::from_iter(taken.map(|((_, key), _)| key));

@@ -59,14 +59,14 @@ pub(super) struct Ran {
 
 impl Prepared {
     /// Runs it on a shared connection.
-    pub async fn submit(self, task: &Task) -> Result<Ran, Failure> {
+    pub(crate) async fn submit(self, task: &Task) -> Result<Ran, Failure> {
         let (preamble, reply) = (self.preamble, task.submit(self.order).await?);
         Ok(Ran { reply, preamble })
     }
 }
 
 impl Block {
-    pub fn new(task: &Task, pieces: Vec<Piece>) -> Self {
+    pub(super) fn new(task: &Task, pieces: Vec<Piece>) -> Self {
         let select = |db: u16| (None, encode(&["SELECT", &db.to_string()]));
         let (mut commands, mut db) = (Vec::with_capacity(pieces.len()), task.db);
         for (index, Piece { command, .. }) in pieces.iter().enumerate() {
@@ -82,7 +82,7 @@ impl Block {
     }
 
     /// Returns one block for each master. A command without keys joins the one before it.
-    pub fn by_group(task: &Task, pieces: Vec<Piece>) -> Vec<Self> {
+    pub(crate) fn by_group(task: &Task, pieces: Vec<Piece>) -> Vec<Self> {
         let table = task.table();
         let master = |piece: &Piece| Some(table.route(*piece.command.slots.first()?).master);
         let mut current = pieces.iter().find_map(master).flatten();
@@ -94,7 +94,7 @@ impl Block {
         groups.into_values().map(|it| Self::new(task, it)).collect()
     }
 
-    pub fn access(&self) -> Access {
+    pub(super) fn access(&self) -> Access {
         let writes = |piece: &Piece| piece.command.access == Access::Write;
         if self.pieces.iter().any(writes) {
             Access::Write
@@ -104,7 +104,7 @@ impl Block {
     }
 
     /// Returns its slots and the `watched` ones, or `home` if there are none.
-    pub fn slots(&self, watched: &[SlotId], home: SlotId) -> Vec<SlotId> {
+    pub(super) fn slots(&self, watched: &[SlotId], home: SlotId) -> Vec<SlotId> {
         let own = self.pieces.iter().flat_map(|piece| &piece.command.slots);
         let mut all: BTreeSet<SlotId> = own.chain(watched).copied().collect();
         all.extend(all.is_empty().then_some(home));
@@ -112,12 +112,12 @@ impl Block {
     }
 
     /// Returns the request for the master of `slots`, once that is known to meet all needs.
-    pub async fn prepare(&self, task: &Task, slots: &[SlotId]) -> Result<Prepared, Failure> {
+    pub(super) async fn prepare(&self, task: &Task, slots: &[SlotId]) -> Result<Prepared, Failure> {
         self.prepare_at(task, slots, None).await
     }
 
     /// Like [`Block::prepare`]. If there is a `server`, the checks go there, past any hold.
-    pub async fn prepare_at(
+    pub(crate) async fn prepare_at(
         &self,
         task: &Task,
         slots: &[SlotId],
@@ -150,7 +150,7 @@ impl Block {
     }
 
     /// Returns the reply of each piece, or `None` if the transaction has not run.
-    pub fn elements(&self, ran: &Ran) -> Option<Vec<(&Piece, Bytes)>> {
+    pub(crate) fn elements(&self, ran: &Ran) -> Option<Vec<(&Piece, Bytes)>> {
         let Preamble { loads, process } = ran.preamble;
         let replies = elements(&ran.reply)?.into_iter().skip(loads);
         let of_piece = |((index, _), reply): (&(Option<usize>, _), _)| {

@@ -120,7 +120,7 @@ impl Active {
 
 impl Watch {
     /// Runs the `WATCH` request `raw`, whose keys are in `slots`.
-    pub async fn add(&self, task: &Task, slots: Vec<SlotId>, raw: Bytes) -> Answer {
+    pub(crate) async fn add(&self, task: &Task, slots: Vec<SlotId>, raw: Bytes) -> Answer {
         let active = match self.0.take() {
             State::Empty => None,
             State::Active(active) => Some(active),
@@ -142,7 +142,7 @@ impl Watch {
     }
 
     /// Returns true if the watched keys and `slots` are not all in one slot.
-    pub fn is_apart(&self, slots: &[SlotId]) -> bool {
+    pub(crate) fn is_apart(&self, slots: &[SlotId]) -> bool {
         let state = self.0.borrow();
         let watched = match &*state {
             State::Active(active) => Some(active.arrivals.keys()),
@@ -153,7 +153,7 @@ impl Watch {
     }
 
     /// Returns a sharded database with a watched key.
-    pub fn sharded_database(&self) -> Option<u16> {
+    pub(crate) fn sharded_database(&self) -> Option<u16> {
         let State::Active(active) = &*self.0.borrow() else {
             return None;
         };
@@ -162,12 +162,12 @@ impl Watch {
     }
 
     /// Returns true if a hold of `slot` is waiting for this watch.
-    pub fn delays(&self, table: &Table, slot: SlotId) -> bool {
+    pub(crate) fn delays(&self, table: &Table, slot: SlotId) -> bool {
         matches!(&*self.0.borrow(), State::Active(active) if active.grace.delays(table, slot))
     }
 
     /// Runs a read for a slot whose hold is waiting for this watch.
-    pub async fn read(&self, task: &Task, slot: SlotId, raw: Bytes) -> Answer {
+    pub(crate) async fn read(&self, task: &Task, slot: SlotId, raw: Bytes) -> Answer {
         match self.try_read(task, slot, raw.clone()).await {
             Some(reply) => Ok(reply),
             None => task.send(slot, Access::ReadMaster, raw).await,
@@ -175,7 +175,7 @@ impl Watch {
     }
 
     /// Like [`Watch::read`], for a page of a key's members.
-    pub async fn scan(&self, task: Task, slot: SlotId, scan: Scan) -> Answer {
+    pub(crate) async fn scan(&self, task: Task, slot: SlotId, scan: Scan) -> Answer {
         if let Some(master) = task.table().route(slot).master
             && let Ok(process) = task.process(&master.into(), &Binding::default()).await
             && let Some(reply) = self.try_read(&task, slot, scan.encode(process)).await

@@ -28,7 +28,7 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
-    pub fn new<'a>(commands: impl IntoIterator<Item = (&'a str, &'a [u8])>) -> Self {
+    pub(crate) fn new<'a>(commands: impl IntoIterator<Item = (&'a str, &'a [u8])>) -> Self {
         let (mut batches, mut raw, mut count) = (Vec::new(), Vec::new(), 0);
         let mut commands = commands.into_iter().peekable();
         while let Some((name, argument)) = commands.next() {
@@ -81,7 +81,7 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub fn push(&mut self, commands: &Commands, purpose: &Purpose) {
+    pub(super) fn push(&mut self, commands: &Commands, purpose: &Purpose) {
         for (raw, count) in &commands.batches {
             self.bytes += raw.len();
             self.batches.push_back(Batch {
@@ -92,12 +92,12 @@ impl Pipeline {
         }
     }
 
-    pub const fn is_overfull(&self) -> bool {
+    pub(crate) const fn is_overfull(&self) -> bool {
         self.bytes > QUEUED_BYTES_MAX
     }
 
     /// Returns the next batch that may be sent, and counts it as in flight.
-    pub fn poll_send(&mut self) -> Option<Bytes> {
+    pub(crate) fn poll_send(&mut self) -> Option<Bytes> {
         let batch = self.batches.get(self.sent);
         let batch = batch.filter(|_| self.sent_bytes < WINDOW_BYTES)?;
         self.sent += 1;
@@ -106,7 +106,7 @@ impl Pipeline {
     }
 
     /// Returns the purpose of the command that the next reply answers, if one is in flight.
-    pub fn handle_reply(&mut self) -> Option<Purpose> {
+    pub(crate) fn handle_reply(&mut self) -> Option<Purpose> {
         let batch = self.batches.front_mut().filter(|_| self.sent > 0)?;
         batch.unanswered -= 1;
         let purpose = batch.purpose.clone();

@@ -18,7 +18,7 @@ pub(super) struct Kept {
 
 impl Kept {
     /// Starts at a marker.
-    pub fn new(marker: &[u8]) -> Self {
+    pub(super) fn new(marker: &[u8]) -> Self {
         Self {
             messages: Vec::new(),
             bytes: 0,
@@ -27,14 +27,14 @@ impl Kept {
     }
 
     /// Returns false if the messages exceed the limit.
-    pub fn push(&mut self, message: Message) -> bool {
+    pub(super) fn push(&mut self, message: Message) -> bool {
         self.bytes += message.frame.len() + size_of::<Message>();
         self.messages.push(message);
         self.bytes <= BYTES_MAX
     }
 
     /// Returns true if these messages directly follow those of the `followed` master.
-    pub fn follows(&self, followed: Tenure) -> bool {
+    pub(crate) fn follows(&self, followed: Tenure) -> bool {
         self.replaced.is_some_and(|it| it.is_same_as(followed))
     }
 }

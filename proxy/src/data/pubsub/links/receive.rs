@@ -64,7 +64,7 @@ impl Link {
 
 impl Links {
     /// Handles a new connection. `subscribe` returns the commands that subscribe it to all topics.
-    pub fn opened(
+    pub(crate) fn opened(
         &mut self,
         now: u64,
         id: LinkId,
@@ -91,7 +91,7 @@ impl Links {
     }
 
     /// Handles the end of a connection, or a failed attempt to open one.
-    pub fn lost(&mut self, now: u64, id: LinkId, ending: Ending) {
+    pub(crate) fn lost(&mut self, now: u64, id: LinkId, ending: Ending) {
         let Some(mut link) = self.remove(id) else {
             return;
         };
@@ -118,7 +118,7 @@ impl Links {
     }
 
     /// Handles what a server has sent.
-    pub fn received(&mut self, now: u64, id: LinkId, frames: Vec<Frame>) {
+    pub(crate) fn received(&mut self, now: u64, id: LinkId, frames: Vec<Frame>) {
         for frame in frames {
             let Some(link) = self.all.get_mut(&id) else {
                 break;

@@ -4,7 +4,7 @@
 
 /// What a reply to one step means.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StepResult {
+pub(crate) enum StepResult {
     /// The key does not exist at the source.
     Gone,
     /// The key is being migrated.
@@ -20,7 +20,7 @@ pub enum StepResult {
 }
 
 /// Reads the reply to `SLOTSMGRTTAGONE`.
-pub fn moved(reply: &[u8]) -> StepResult {
+pub(crate) fn moved(reply: &[u8]) -> StepResult {
     let failed = |why: &str| StepResult::Failed(format!("bad slotsmgrt resp: {why}"));
     match kind(reply) {
         Kind::Integer => StepResult::Gone,
@@ -39,7 +39,7 @@ pub fn moved(reply: &[u8]) -> StepResult {
 }
 
 /// Reads the reply to `SLOTSMGRT-EXEC-WRAPPER`.
-pub fn wrapped(reply: &[u8]) -> StepResult {
+pub(crate) fn wrapped(reply: &[u8]) -> StepResult {
     let failed = |why: &str| StepResult::Failed(format!("bad slotsmgrt-exec-wrapper resp: {why}"));
     match kind(reply) {
         Kind::Array => {}
@@ -84,7 +84,7 @@ pub fn wrapped(reply: &[u8]) -> StepResult {
 }
 
 /// Reads the reply to `EXISTS`: how many of the keys are there.
-pub fn counted(reply: &[u8]) -> Option<u64> {
+pub(crate) fn counted(reply: &[u8]) -> Option<u64> {
     match kind(reply) {
         Kind::Integer => line(reply).parse().ok(),
         Kind::Simple | Kind::Error | Kind::Bulk | Kind::Array => None,

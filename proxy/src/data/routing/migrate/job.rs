@@ -19,10 +19,10 @@ use crate::data::session::Session;
 use crate::route::{BackendId, Route};
 
 /// Identifies a queue by its session and its slot.
-pub type QueueId = (u64, SlotId);
+pub(crate) type QueueId = (u64, SlotId);
 
 /// A request with its state machine, for one route.
-pub struct Job {
+pub(crate) struct Job {
     /// The queue that it heads.
     pub queue: QueueId,
     /// The session that waits for the reply.

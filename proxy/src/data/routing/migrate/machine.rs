@@ -43,7 +43,7 @@ const PAUSE_MILLIS_MAX: u32 = 20;
 
 /// Something to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// To the source: move key number n.
     Move(u32),
     /// To the source: move key number n, unless it is being moved already.
@@ -60,7 +60,7 @@ pub enum Step {
 
 /// What comes next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next {
+pub(crate) enum Next {
     /// Replies are outstanding.
     Wait,
     /// These are to be sent, in order.
@@ -107,7 +107,7 @@ enum Phase {
 
 /// The machine of one request.
 #[derive(Debug)]
-pub struct Machine {
+pub(crate) struct Machine {
     method: Method,
     reads: bool,
     keys: u32,
@@ -118,7 +118,7 @@ pub struct Machine {
 
 impl Machine {
     /// Creates the machine of a request with `keys` distinct keys, which only `reads` or may write.
-    pub const fn new(method: Method, reads: bool, keys: u32) -> Self {
+    pub(crate) const fn new(method: Method, reads: bool, keys: u32) -> Self {
         Self {
             method,
             reads,
@@ -130,7 +130,7 @@ impl Machine {
     }
 
     /// Returns the first action.
-    pub fn begin(&mut self) -> Next {
+    pub(crate) fn begin(&mut self) -> Next {
         if self.keys == 0 {
             return self.run();
         }
@@ -141,7 +141,7 @@ impl Machine {
     }
 
     /// Handles the reply to a step.
-    pub fn handle_reply(&mut self, step: Step, reply: Bytes) -> Next {
+    pub(crate) fn handle_reply(&mut self, step: Step, reply: Bytes) -> Next {
         match step {
             Step::Move(key) => self.moved(key, answer::moved(&reply)),
             Step::MoveWrapped(key) => {
@@ -164,7 +164,7 @@ impl Machine {
     }
 
     /// Continues after a pause.
-    pub fn resume(&mut self) -> Next {
+    pub(crate) fn resume(&mut self) -> Next {
         match std::mem::replace(&mut self.phase, Phase::Settled) {
             Phase::PausedAsking => self.ask(),
             Phase::PausedMoving(keys) => self.move_keys(keys),
@@ -179,7 +179,7 @@ impl Machine {
     }
 
     /// Returns the last error of the source that made the request wait.
-    pub fn hindrance(&self) -> Option<&str> {
+    pub(crate) fn hindrance(&self) -> Option<&str> {
         self.hindrance.as_deref()
     }
 

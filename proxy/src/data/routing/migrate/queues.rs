@@ -20,7 +20,7 @@ use crate::route::BackendId;
 
 /// Something that concerns a queue.
 #[derive(Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// The next request of a queue may have its turn.
     Turn(QueueId),
     /// A step was answered.
@@ -54,7 +54,7 @@ struct Queue {
 
 /// All queues of a worker.
 #[derive(Debug, Default)]
-pub struct Queues {
+pub(crate) struct Queues {
     by_id: HashMap<QueueId, Queue>,
     events: VecDeque<Event>,
     handling: bool,
@@ -64,17 +64,17 @@ pub struct Queues {
 
 impl Queues {
     /// Requests in all queues.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns true if no request is in any queue.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the memory of all queued requests.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
@@ -92,7 +92,7 @@ impl Queues {
 
 impl Router {
     /// Takes a request of a migrating slot into its queue.
-    pub fn migrate(self: &Rc<Self>, request: Request) {
+    pub(crate) fn migrate(self: &Rc<Self>, request: Request) {
         let mut slot = None;
         request.any_slot(|first| {
             slot = Some(first);
@@ -107,7 +107,7 @@ impl Router {
     }
 
     /// Handles an event after all earlier ones.
-    pub fn queue_event(self: &Rc<Self>, event: Event) {
+    pub(crate) fn queue_event(self: &Rc<Self>, event: Event) {
         {
             let mut queues = self.queues.borrow_mut();
             queues.events.push_back(event);

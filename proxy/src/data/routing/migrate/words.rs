@@ -13,7 +13,7 @@ const MOVE_MILLIS: &str = "3000";
 
 /// A parsed request.
 #[derive(Debug)]
-pub struct Words {
+pub(crate) struct Words {
     raw: Bytes,
     args: Vec<Range<usize>>,
     /// The positions of its distinct keys.
@@ -22,7 +22,7 @@ pub struct Words {
 
 impl Words {
     /// Parses a multi-bulk request. One that cannot be parsed has no keys.
-    pub fn new(raw: &Bytes) -> Self {
+    pub(crate) fn new(raw: &Bytes) -> Self {
         let mut scanner = RequestScanner::new(Limits::default());
         let args = match scanner.scan(raw) {
             Ok(Some(_)) => scanner.args().to_vec(),
@@ -37,7 +37,7 @@ impl Words {
     }
 
     /// How many different keys it has.
-    pub fn keys(&self) -> u32 {
+    pub(crate) fn keys(&self) -> u32 {
         self.keys.len() as u32
     }
 
@@ -47,7 +47,7 @@ impl Words {
     }
 
     /// Encodes the command of a step, for the target at `target`.
-    pub fn encode(&self, step: Step, target: &str) -> Bytes {
+    pub(crate) fn encode(&self, step: Step, target: &str) -> Bytes {
         let (host, port) = target.rsplit_once(':').unwrap_or((target, ""));
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let tail = [host, port, MOVE_MILLIS].map(str::as_bytes);

@@ -34,7 +34,7 @@ pub(crate) struct SplitCommand {
 
 impl SplitCommand {
     /// Admits the command if there is room wherever one of its slots leads.
-    pub fn admit(
+    pub(crate) fn admit(
         router: &Router,
         session: &Rc<Session>,
         head: Head,
@@ -54,7 +54,7 @@ impl SplitCommand {
     }
 
     /// Returns the origin of the request for all keys.
-    pub fn origin(router: Rc<Router>, caller: Caller, split: Split) -> Origin {
+    pub(crate) fn origin(router: Rc<Router>, caller: Caller, split: Split) -> Origin {
         let whole = Self {
             router,
             caller,

@@ -34,7 +34,7 @@ impl From<Split> for Kind {
 
 impl Kind {
     /// Arguments for one key.
-    pub const fn stride(self) -> usize {
+    pub(crate) const fn stride(self) -> usize {
         match self {
             Self::Gather | Self::Count => 1,
             Self::Set | Self::SetEx => 2,
@@ -54,7 +54,7 @@ impl Kind {
     }
 
     /// Returns true if a request has whole keys, and its parts together do what it does.
-    pub fn is_divisible<A: Args + ?Sized>(self, args: &A) -> bool {
+    pub(crate) fn is_divisible<A: Args + ?Sized>(self, args: &A) -> bool {
         let words = self.words(args.count(), args.get(1));
         !words.is_empty()
             && words.len().is_multiple_of(self.stride())

@@ -27,7 +27,7 @@ pub(crate) enum Frame {
 
 impl Frame {
     /// Parses one complete frame.
-    pub fn parse(frame: Bytes) -> Self {
+    pub(crate) fn parse(frame: Bytes) -> Self {
         if frame.starts_with(b"-") {
             return Self::Reply(Some(frame));
         }

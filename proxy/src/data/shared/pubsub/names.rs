@@ -92,7 +92,7 @@ pub(crate) struct Notification<'a> {
 
 impl<'a> Notification<'a> {
     /// Parses a message on `__keyspace@DB__:KEY` or `__keyevent@DB__:EVENT`.
-    pub fn parse(channel: &'a [u8], payload: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(channel: &'a [u8], payload: &'a [u8]) -> Option<Self> {
         let (family, rest) = channel.strip_prefix(b"__key")?.split_at_checked(6)?;
         let digits = rest.iter().take_while(|it| it.is_ascii_digit()).count();
         let db = std::str::from_utf8(&rest[..digits]).ok()?.parse().ok()?;
@@ -104,11 +104,11 @@ impl<'a> Notification<'a> {
         }
     }
 
-    pub fn slot(self, pins: &Pins) -> SlotId {
+    pub(crate) fn slot(self, pins: &Pins) -> SlotId {
         pins.slot_of(self.db, self.key)
     }
 
-    pub fn is_temporary(self) -> bool {
+    pub(crate) fn is_temporary(self) -> bool {
         self.key.starts_with(TEMPORARY_KEYS)
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// Counts a message. Returns true if it has to wait.
-    pub fn add(&self, bytes: usize) -> bool {
+    pub(crate) fn add(&self, bytes: usize) -> bool {
         if self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes < BURST_BYTES {
             return false;
         }
@@ -39,7 +39,7 @@ impl Pace {
     }
 
     /// Ends a wait. `has_caught_up` is false if a proxy or a master has not answered.
-    pub fn resume(&self, has_caught_up: bool) {
+    pub(crate) fn resume(&self, has_caught_up: bool) {
         let pause = if has_caught_up {
             Duration::ZERO
         } else {

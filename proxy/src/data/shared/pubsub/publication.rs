@@ -24,7 +24,7 @@ pub(crate) struct Publication<C = Bytes> {
 }
 
 impl<'a> Publication<&'a [u8]> {
-    pub const fn new(is_shard: bool, channel: &'a [u8], payload: &[u8]) -> Self {
+    pub(crate) const fn new(is_shard: bool, channel: &'a [u8], payload: &[u8]) -> Self {
         Self {
             is_shard,
             channel,
@@ -33,7 +33,7 @@ impl<'a> Publication<&'a [u8]> {
     }
 
     /// Returns the message of an encoded request, if that publishes one.
-    pub fn of(request: &'a [u8]) -> Option<Self> {
+    pub(crate) fn of(request: &'a [u8]) -> Option<Self> {
         let name = request.strip_prefix(b"*3\r\n$")?.get(..11)?;
         let is_shard = name.eq_ignore_ascii_case(b"8\r\nSPUBLISH");
         if !is_shard && !name.eq_ignore_ascii_case(b"7\r\nPUBLISH\r") {
@@ -45,7 +45,7 @@ impl<'a> Publication<&'a [u8]> {
         Some(Self::new(is_shard, word(1)?, word(2)?))
     }
 
-    pub fn owned(&self) -> Publication {
+    pub(crate) fn owned(&self) -> Publication {
         Publication {
             is_shard: self.is_shard,
             channel: Bytes::copy_from_slice(self.channel),
@@ -57,7 +57,7 @@ impl<'a> Publication<&'a [u8]> {
 impl Counts {
     /// Returns the bytes that a server queues for this proxy: one copy of each message for its
     /// channel, and one for each matching pattern.
-    pub fn load<C: AsRef<[u8]>>(&self, messages: &[Publication<C>]) -> usize {
+    pub(crate) fn load<C: AsRef<[u8]>>(&self, messages: &[Publication<C>]) -> usize {
         let load = |message: &Publication<C>| {
             let (channel, is_shard) = (message.channel.as_ref(), message.is_shard);
             let direct = self.of(super::names::kind(is_shard), channel).map(|_| 0);

@@ -71,7 +71,7 @@ pub(crate) struct Samplers {
 }
 
 impl Samplers {
-    pub const fn new(seed: u64) -> Self {
+    pub(crate) const fn new(seed: u64) -> Self {
         Self {
             requests: Sampler::new(),
             bytes: Sampler::new(),
@@ -82,7 +82,7 @@ impl Samplers {
 
     /// Counts a request with its reply. Returns its weight if it is a sample.
     #[inline]
-    pub fn sample(&self, bytes: usize) -> Option<Weight> {
+    pub(crate) fn sample(&self, bytes: usize) -> Option<Weight> {
         let selected = (self.requests.pass(1), self.bytes.pass(bytes));
         (selected != (false, false)).then(|| self.weigh(bytes))
     }
@@ -97,7 +97,7 @@ impl Samplers {
     }
 
     /// Adapts the probabilities to the load since the last call.
-    pub fn adjust(&self, now: u64) {
+    pub(crate) fn adjust(&self, now: u64) {
         let elapsed = now.saturating_sub(self.adjusted_at.get());
         if elapsed < ADJUST_AFTER {
             return;

@@ -52,7 +52,7 @@ struct Run {
 
 impl Stalls {
     /// Returns true if a slow request should get an entry.
-    pub fn admit(&self, backend: &str, raw: &[u8], sample: Sample) -> bool {
+    pub(crate) fn admit(&self, backend: &str, raw: &[u8], sample: Sample) -> bool {
         let (command, script) = kind(raw).unwrap_or_default();
         let key = self.hasher.hash_one((backend, command));
         let script = self.hasher.hash_one(script);

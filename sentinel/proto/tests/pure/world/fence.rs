@@ -8,7 +8,7 @@ use super::*;
 
 /// The servers' side of the connections. Their generations are the client ids.
 #[derive(Default)]
-pub struct Clients {
+pub(crate) struct Clients {
     /// Servers and sentinels that give this response to every request.
     pub refusing: BTreeMap<Addr, Response>,
     /// Servers that give this response to every `CONFIG`.
@@ -39,14 +39,14 @@ impl Clients {
 
 impl World {
     /// Delivers the held order. Returns false if the server has closed its connection.
-    pub fn release_order(&mut self) -> bool {
+    pub(crate) fn release_order(&mut self) -> bool {
         let held = self.clients.held.take();
         held.map(|(_, to, order)| self.servers.get_mut(&to).unwrap().execute(&order))
             .is_some()
     }
 
     /// Returns the marked connections of a server.
-    pub fn marked_at(&self, addr: &Addr) -> Vec<u64> {
+    pub(crate) fn marked_at(&self, addr: &Addr) -> Vec<u64> {
         let is_open = |id| self.clients.is_held(id) || self.sockets.values().any(|it| it.0 == id);
         let marked = self.clients.marked.iter();
         marked

@@ -127,7 +127,7 @@ impl World {
         found.expect("only sentinels and servers are addressed")
     }
 
-    pub fn drain(&mut self, n: usize) {
+    pub(crate) fn drain(&mut self, n: usize) {
         while let Some(effect) = self.sentinels[n].machine.poll_effect() {
             self.obey(n, effect);
         }
@@ -260,7 +260,7 @@ impl World {
     }
 
     /// Delivers an input that has no sender in this world.
-    pub fn inject(&mut self, n: usize, input: Input) {
+    pub(crate) fn inject(&mut self, n: usize, input: Input) {
         let life = self.sentinels[n].life;
         self.arrive(Duration::ZERO, Arrival::Input(n, life, input));
         self.run(Duration::ZERO.max(Duration::from_nanos(1)));

@@ -14,7 +14,7 @@ use crate::acl::{DEFAULT, Lost, Users};
 use crate::pubsub::{Hub, SessionId};
 
 /// Executes SETUSER or DELUSER.
-pub fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
+pub(crate) fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
     let args = &request.args;
     let deletes = args
         .get(1)
@@ -31,7 +31,7 @@ pub fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
 }
 
 /// Replaces all users. Returns true if the requesting session must close too.
-pub fn replace(shared: &Shared, hub: &Hub, own: SessionId, users: Users) -> bool {
+pub(crate) fn replace(shared: &Shared, hub: &Hub, own: SessionId, users: Users) -> bool {
     let mut state = shared.access.state();
     let old = std::mem::replace(&mut state.users, users);
     let mut lost: BTreeMap<&str, Option<Lost>> = BTreeMap::new();

@@ -17,7 +17,7 @@ use crate::state;
 
 /// Why an ACL file cannot be loaded. The text follows the error code in the reply.
 #[derive(Debug, thiserror::Error)]
-pub enum LoadError {
+pub(crate) enum LoadError {
     /// The file cannot be read.
     #[error("Error loading ACLs, opening file '{}': {}", path.display(), in_words(error))]
     Read {
@@ -54,7 +54,7 @@ fn in_words(error: &io::Error) -> String {
 /// # Errors
 ///
 /// Fails if the file is unreadable or invalid. The message lists every problem.
-pub fn read(path: &Path, pubsub: PubsubDefault) -> Result<Users, LoadError> {
+pub(crate) fn read(path: &Path, pubsub: PubsubDefault) -> Result<Users, LoadError> {
     read_protecting(path, pubsub, false)
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn read_protecting(
 }
 
 /// Answers ACL LOAD.
-pub async fn load(session: &Session) -> Answer {
+pub(crate) async fn load(session: &Session) -> Answer {
     let shared = Arc::clone(&session.shared);
     let Some(path) = shared.access.file.clone() else {
         return no_file().into();
@@ -104,7 +104,7 @@ pub async fn load(session: &Session) -> Answer {
 }
 
 /// Answers ACL SAVE.
-pub async fn save(session: &Session) -> Answer {
+pub(crate) async fn save(session: &Session) -> Answer {
     let shared = Arc::clone(&session.shared);
     let Some(path) = shared.access.file.clone() else {
         return no_file().into();

@@ -17,7 +17,7 @@ use crate::proxies::form;
 use crate::{Change, Cluster, Records, edit};
 
 /// The slot for tests that need only one.
-pub const SLOT: u16 = 7;
+pub(crate) const SLOT: u16 = 7;
 /// The initial number of keys in each slot.
 const KEYS: u32 = 5;
 const PROXIES: usize = 2;
@@ -26,7 +26,7 @@ const GROUPS: u32 = 4;
 /// A key: its slot, and its number within the slot.
 type Key = (u16, u32);
 
-pub struct World {
+pub(crate) struct World {
     pub cluster: Cluster,
     pub cancelled: bool,
     /// The servers have no migrate commands.
@@ -42,7 +42,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         let group = |id: u32| Group {
             id,
             servers: vec![GroupServer {
@@ -81,34 +81,34 @@ impl World {
         world
     }
 
-    pub fn mover(&self) -> Mover {
+    pub(super) fn mover(&self) -> Mover {
         Mover::new(Limits {
             slots: 4,
             slots_of_pair: 2,
         })
     }
 
-    pub fn record(&self, slot: u16) -> &SlotMapping {
+    pub(super) fn record(&self, slot: u16) -> &SlotMapping {
         self.cluster.slot(slot).unwrap()
     }
 
-    pub fn keys_of(&self, slot: u16, group: u32) -> usize {
+    pub(super) fn keys_of(&self, slot: u16, group: u32) -> usize {
         let of = |(key, groups): &(&Key, &BTreeSet<u32>)| key.0 == slot && groups.contains(&group);
         self.keys.iter().filter(of).count()
     }
 
-    pub fn apply(&mut self, edit: Edit) {
+    pub(super) fn apply(&mut self, edit: Edit) {
         let changes = edit.unwrap();
         changes.iter().for_each(|change| self.cluster.apply(change));
     }
 
-    pub fn queue(&mut self, slot: u16, group: u32) {
+    pub(super) fn queue(&mut self, slot: u16, group: u32) {
         let edit = edit::create_action(&self.cluster, i64::from(slot), i64::from(group));
         self.apply(edit);
     }
 
     /// Puts a slot in the middle of a migration.
-    pub fn migrating(&mut self, id: u16, group_id: u32, target_id: u32) {
+    pub(super) fn migrating(&mut self, id: u16, group_id: u32, target_id: u32) {
         let action = SlotAction {
             index: u64::from(id),
             state: ActionState::Migrating,
@@ -122,13 +122,13 @@ impl World {
         self.cluster.apply(&Change::PutSlot(slot));
     }
 
-    pub fn fail_over(&mut self, group: u32, master: &str) {
+    pub(super) fn fail_over(&mut self, group: u32, master: &str) {
         let mut group = self.cluster.group(group).unwrap().clone();
         master.clone_into(&mut group.servers[0].addr);
         self.cluster.apply(&Change::PutGroup(group));
     }
 
-    pub fn cancel_once(&mut self, slot: u16) {
+    pub(crate) fn cancel_once(&mut self, slot: u16) {
         if !self.cancelled {
             let edit = edit::cancel_action(&self.cluster, i64::from(slot));
             self.apply(edit);
@@ -138,7 +138,7 @@ impl World {
 
     /// Restarts the dashboard, which keeps only the records. A command in flight may still be
     /// executed.
-    pub fn crash(&mut self, lost: bool) {
+    pub(super) fn crash(&mut self, lost: bool) {
         let records = Records {
             slots: self.cluster.slots().to_vec(),
             groups: self.cluster.groups().cloned().collect(),
@@ -157,14 +157,14 @@ impl World {
         self.mover = None;
     }
 
-    pub fn given_up(&mut self, slot: u16) {
+    pub(crate) fn given_up(&mut self, slot: u16) {
         let record = self.record(slot);
         let late = (slot, record.group_id, record.action.target_id);
         self.late.push(late);
     }
 
     /// Executes a command that timed out.
-    pub fn carry_out_late(&mut self, nth: usize) {
+    pub(crate) fn carry_out_late(&mut self, nth: usize) {
         if !self.late.is_empty() {
             let (slot, source, target) = self.late.remove(nth % self.late.len());
             self.send_keys(slot, source, target, 1);
@@ -172,7 +172,7 @@ impl World {
     }
 
     /// Sends the newest forms to a proxy.
-    pub fn fill(&mut self, proxy: usize) {
+    pub(super) fn fill(&mut self, proxy: usize) {
         let slots = self.cluster.slots().iter().take(32);
         let form = |slot: &SlotMapping| (slot.id, form::one(&self.cluster, slot, 1, None));
         self.proxies[proxy] = slots.map(form).collect();
@@ -180,7 +180,7 @@ impl World {
     }
 
     /// Writes a key through a proxy. In a migrating slot the key is fetched from the source first.
-    pub fn write(&mut self, proxy: usize, slot: u16, fresh: bool, nth: u32) {
+    pub(super) fn write(&mut self, proxy: usize, slot: u16, fresh: bool, nth: u32) {
         let held = self.proxies[proxy][&slot].clone();
         if held.locked || held.backend_addr.is_empty() {
             return;
@@ -194,7 +194,7 @@ impl World {
     }
 
     /// Executes effects until none is left, and calls `each` after every one.
-    pub fn run(&mut self, mut each: impl FnMut(&mut Self)) {
+    pub(super) fn run(&mut self, mut each: impl FnMut(&mut Self)) {
         let mut clock = Time::ZERO;
         each(self);
         for _ in 0..10_000 {
@@ -221,7 +221,7 @@ impl World {
     }
 
     /// Stores the next effect, which must be a step, and returns its transition.
-    pub fn store_next(&mut self, mover: &mut Mover, now: Time) -> Option<Act> {
+    pub(crate) fn store_next(&mut self, mover: &mut Mover, now: Time) -> Option<Act> {
         let effect = mover.poll_effect()?;
         let Effect::Store(step) = &effect else {
             panic!("{effect:?}");
@@ -233,7 +233,7 @@ impl World {
     }
 
     /// Executes an effect.
-    pub fn carry_out(&mut self, effect: &Effect) -> Outcome {
+    pub(super) fn carry_out(&mut self, effect: &Effect) -> Outcome {
         match effect {
             Effect::Store(step) if self.is_stock && step.act == Act::Prepare => {
                 let (seen, act) = (step.seen.clone(), Act::Copy);
@@ -310,12 +310,12 @@ impl World {
     }
 
     /// Returns the stored settings and cancellations of migrations.
-    pub fn actions(&self) -> &SlotActions {
+    pub(super) fn actions(&self) -> &SlotActions {
         self.cluster.slot_actions()
     }
 
     /// Updates all proxies, and asserts that no migration, hold or cancellation is left.
-    pub fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         (0..PROXIES).for_each(|proxy| self.fill(proxy));
         for slot in self.cluster.slots() {
             assert_eq!(slot.action, SlotAction::default(), "slot {}", slot.id);
@@ -329,7 +329,7 @@ impl World {
         }
     }
 
-    pub fn check(&self) {
+    pub(super) fn check(&self) {
         for ((slot, number), on) in &self.keys {
             let outdated: Vec<u32> = self.actions().groups_with_copies(*slot).collect();
             let on: BTreeSet<u32> = on
@@ -351,7 +351,7 @@ impl World {
     }
 }
 
-pub fn slot_of(effect: &Effect) -> u16 {
+pub(crate) fn slot_of(effect: &Effect) -> u16 {
     match effect {
         Effect::Store(step) => step.slot(),
         Effect::Push { slot }

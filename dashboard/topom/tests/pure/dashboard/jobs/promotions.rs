@@ -7,7 +7,7 @@ use codis_topom::sentinels::adopt::adopt;
 use super::*;
 
 /// Returns the state of the master `m:1`, or of a replica that has all its data.
-pub fn linked(server: &str) -> ServerState {
+pub(super) fn linked(server: &str) -> ServerState {
     ServerState::Info(ServerInfo {
         follows: if server == "m:1" {
             Follows::Nobody

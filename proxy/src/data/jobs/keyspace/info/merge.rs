@@ -42,7 +42,7 @@ struct Section {
 
 impl Merged {
     /// Adds the text of one master. `number` returns how a database is listed, if it is.
-    pub fn add(&mut self, text: &str, number: impl Fn(u16) -> Option<u16>) {
+    pub(super) fn add(&mut self, text: &str, number: impl Fn(u16) -> Option<u16>) {
         let mut current = None;
         let is_first = self.sections.is_empty();
         for line in text.lines() {
@@ -62,14 +62,14 @@ impl Merged {
     }
 
     /// Sets a field of a section, if the reply has that section.
-    pub fn set(&mut self, title: &str, name: &str, value: impl ToString) {
+    pub(super) fn set(&mut self, title: &str, name: &str, value: impl ToString) {
         if let Some(section) = self.sections.iter_mut().find(|it| it.title == title) {
             section.set(name, value.to_string());
         }
     }
 
     /// Adds to a counter of the section Stats, if the reply has that counter.
-    pub fn increase(&mut self, name: &str, count: u64) {
+    pub(crate) fn increase(&mut self, name: &str, count: u64) {
         let stats = self.sections.iter_mut().find(|it| it.title == "Stats");
         if let Some(section) = stats.filter(|it| it.get(name).is_some()) {
             section.add(name, &count.to_string(), false);
@@ -77,7 +77,7 @@ impl Merged {
     }
 
     /// Adds errors with one code, if the reply lists errors.
-    pub fn add_errors(&mut self, code: &str, count: u64) {
+    pub(crate) fn add_errors(&mut self, code: &str, count: u64) {
         if let Some(section) = self.sections.iter_mut().find(|it| it.title == "Errorstats") {
             section.add(
                 &format!("errorstat_{code}"),
@@ -88,7 +88,7 @@ impl Merged {
     }
 
     /// Returns the position of a section, which is appended if it is new.
-    pub fn section(&mut self, title: &str) -> usize {
+    pub(crate) fn section(&mut self, title: &str) -> usize {
         let found = self.sections.iter().position(|it| it.title == title);
         found.unwrap_or_else(|| {
             self.sections.push(Section {
@@ -100,7 +100,7 @@ impl Merged {
     }
 
     /// Returns the reply.
-    pub fn text(mut self) -> String {
+    pub(super) fn text(mut self) -> String {
         let mut out = String::new();
         for section in &mut self.sections {
             if section.title == "Keyspace" {
