@@ -62,11 +62,13 @@ pub(crate) fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Requ
 
 /// Returns true for a sub-command that can use a dashboard, if the line names none.
 pub(crate) fn lacks_dashboard(words: Vec<String>) -> bool {
-    subcommands::is_meant(words.get(1..).unwrap_or_default())
-        && matches!(
-            subcommands::parse(words, Some(DASHBOARD_VARIABLE.to_owned())),
-            Ok(Request { command: Command::Dashboard(_), common }) if common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)
-        )
+    let is_meant = subcommands::is_meant(words.get(1..).unwrap_or_default());
+    let request = subcommands::parse(words, Some(DASHBOARD_VARIABLE.to_owned()));
+    is_meant
+        && request.is_ok_and(|Request { command, common }| {
+            matches!(command, Command::Dashboard(_))
+                && common.dashboard.as_deref() == Some(DASHBOARD_VARIABLE)
+        })
 }
 
 /// Reads flags only; `dashboard` is what [`DASHBOARD_VARIABLE`] holds.

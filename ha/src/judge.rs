@@ -17,7 +17,7 @@ mod line;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use line::{Line, Mark};
+pub(crate) use line::Line;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -421,7 +421,7 @@ impl Control {
         ProxyOverview {
             version: build::version(),
             compile: build::compile(),
-            config: serde_json::to_value(&self.shared.settings.as_ref()).unwrap_or_default(),
+            config: serde_json::to_value(self.shared.settings.as_ref()).unwrap_or_default(),
             model: self.model.clone(),
             stats: self.stats(FLAG_ALL),
             slots: self.shared.table.load().wire(),

@@ -35,4 +35,3 @@ pub(crate) mod stats;
 pub(crate) mod worker;
 
 pub(crate) use self::client::listen::files_for_clients;
-pub(crate) use self::request::raw;

@@ -12,5 +12,5 @@ mod write_lease;
 
 pub(crate) use route_state::{Problem, RouteState};
 pub(crate) use set::{SlotSet, WORDS as SLOT_WORDS};
-pub(crate) use table::{BackendId, Hold, Method, Migration, Route, Table};
+pub(crate) use table::{BackendId, Hold, Method, Route, Table};
 pub(crate) use write_lease::WriteLease;

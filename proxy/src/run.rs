@@ -137,11 +137,11 @@ impl Proxy {
         let certificates = settings.client_port_tls()?;
         let mut listen = |purpose| {
             let counts = (workers, workers_max);
-            listen_for_clients(&settings, &mut listeners, purpose, counts)
+            listen_for_clients(settings, &mut listeners, purpose, counts)
         };
         let addr = listen(Purpose::Main)?;
         let mut listen_if_set = |purpose| {
-            let is_set = !address(&settings, purpose).is_empty();
+            let is_set = !address(settings, purpose).is_empty();
             is_set.then(|| listen(purpose)).transpose()
         };
         let pinned_addr = listen_if_set(Purpose::Pinned).context("proxy_pinned_addr")?;

@@ -15,8 +15,7 @@ mod file;
 pub(crate) mod settings;
 
 pub(crate) use codis_acl::{
-    DEFAULT, Denied, Digest, FileErrors, Log, Lost, PubsubDefault, RuleError, Selector, SetError,
-    USERS_MAX, Unmatched, log,
+    DEFAULT, Denied, FileErrors, Log, Lost, PubsubDefault, RuleError, USERS_MAX, log,
 };
 pub(crate) use declare::{DeclarationError, Declared};
 pub(crate) use file::{parse as parse_file, text as file_text};

@@ -28,7 +28,6 @@ pub(crate) mod server;
 pub(crate) mod table;
 mod users;
 
-pub(crate) use codis_core::lex;
 pub(crate) use server::Server;
 
 /// The directive for the notification script of the masters that have none of their own. No command

@@ -158,13 +158,9 @@ impl Links {
         (links, receiver)
     }
 
-    /// Opens a connection, closing any previous one on the same channel.
-    pub(crate) fn connect(&mut self, link: LinkId, channel: Channel, target: Target) {
-        self.connect_to(link, channel, target, None);
-    }
-
-    /// Like [`Self::connect`]. With the id of a `sentinel`, it also looks for its [`refusals`].
-    pub(crate) fn connect_to(
+    /// Opens a connection, closing any previous one on the same channel. With the id of a
+    /// `sentinel`, it also looks for its [`refusals`].
+    pub(crate) fn connect(
         &mut self,
         link: LinkId,
         channel: Channel,
@@ -369,15 +365,5 @@ impl Links {
                 open.renames.clone_from(&renames);
             }
         }
-    }
-
-    /// Returns the number of connections that are open or opening.
-    pub(crate) fn len(&self) -> usize {
-        self.open.len()
-    }
-
-    /// Returns true if there is no connection.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.open.is_empty()
     }
 }

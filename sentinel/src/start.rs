@@ -415,7 +415,7 @@ fn users(server: &Server) -> Result<Users, Error> {
     let acl = &server.acl;
     match &acl.file {
         Some(_) if !acl.declared.is_empty() => Err(Error::UsersTwice),
-        Some(path) => Ok(file::read_protecting(path, acl.pubsub, true)?),
+        Some(path) => Ok(file::read(path, acl.pubsub, true)?),
         None => Ok(acl.users(server.requirepass.as_deref())?),
     }
 }

@@ -106,26 +106,8 @@ impl Settlement {
     }
 }
 
-/// Queries the sentinels until the role of a server without an id is decided.
-pub(crate) async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
-    let disk = Disk {
-        id: ServerId(0),
-        binding: None,
-        is_blank: false,
-        hostname: String::new(),
-    };
-    let previous = Previous {
-        has_moved: false,
-        data_age: Duration::MAX,
-        seals: &[],
-        parks: false,
-    };
-    let settled = settle_as(question, server, &disk, previous).await;
-    (settled.role, settled.group)
-}
-
 /// Queries the sentinels until the role is decided.
-pub(crate) async fn settle_as(
+pub(crate) async fn settle(
     question: &Question,
     server: &Starting<'_>,
     disk: &Disk,

@@ -26,7 +26,7 @@ use tokio::runtime::Builder;
 
 use self::files::{evidence, keep_files, last_run, repair, replace_damaged, rewritten, sync};
 use crate::args::{Arguments, HELP, Invocation, parse};
-use crate::ask::{Previous, Question, Settlement, Starting, settle_as};
+use crate::ask::{Previous, Question, Settlement, Starting, settle};
 use crate::data::DataFiles;
 use crate::decide::Role;
 use crate::identity::{Identity, binding_lines};
@@ -162,7 +162,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                     seals: &SealFile::new(&dir).read(&files),
                     parks: state.parks(),
                 };
-                let settled = settle_as(&question, &starting, &disk, previous).await;
+                let settled = settle(&question, &starting, &disk, previous).await;
                 followers::announce_full_disk(operator.data_dir(&dir), &starting).await;
                 // After the role is decided: a snapshot may be old, so a replica with data must be
                 // preferred to it.

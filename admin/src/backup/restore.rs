@@ -151,8 +151,10 @@ async fn request(dashboard: &Dashboard, wanted: &BackupRestore) -> anyhow::Resul
         codis_core::glob::is_bounded(pattern.as_bytes()),
         "the pattern is too long"
     );
-    let mut request = Request::default();
-    request.product_id = product::id(dashboard).await?;
+    let mut request = Request {
+        product_id: product::id(dashboard).await?,
+        ..Request::default()
+    };
     (request.id, request.time_ms) = (wanted.id.clone(), wanted.time.map(|it| it.as_millisecond()));
     (request.occurrence, request.is_mixed) = (wanted.occurrence, wanted.mixed);
     (request.slots, request.db, request.pattern) =

@@ -1,7 +1,7 @@
 //! The passwords, keys and certificates of a cluster, and which host gets which.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use anyhow::{Context as _, anyhow, ensure};
 use hmac::{KeyInit as _, Mac as _};

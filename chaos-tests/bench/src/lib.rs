@@ -30,7 +30,6 @@ use measure::Sample;
 use shape::{Pace, Waiting};
 
 pub use contender::{Contender, Programs};
-use figure::Figure;
 use report::Results;
 pub use shape::{SHAPES, Shape};
 

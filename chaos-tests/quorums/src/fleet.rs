@@ -6,7 +6,7 @@
 //! pairs: a master and its replica.
 
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -36,8 +36,6 @@ struct Server {
     run_id: String,
     is_alive: AtomicBool,
     state: Mutex<State>,
-    /// Commands answered.
-    served: AtomicU64,
 }
 
 /// The role of a server.
@@ -113,12 +111,6 @@ impl Fleet {
     pub(crate) fn promoted(&self, pair: usize) -> Option<Instant> {
         self.servers[self.servers[pair].partner].state().promoted
     }
-
-    /// Commands answered by all.
-    pub(crate) fn served(&self) -> u64 {
-        let served = |it: &Server| it.served.load(Ordering::Relaxed);
-        self.servers.iter().map(served).sum()
-    }
 }
 
 fn server(addr: Addr, partner: usize, master: Option<Addr>) -> Server {
@@ -132,6 +124,5 @@ fn server(addr: Addr, partner: usize, master: Option<Addr>) -> Server {
             master,
             promoted: None,
         }),
-        served: AtomicU64::new(0),
     }
 }

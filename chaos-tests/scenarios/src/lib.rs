@@ -25,7 +25,6 @@ use serde::Serialize;
 use crate::events::Events;
 
 pub use judge::Limit;
-use judge::{ERRORS, ErrorLine, zero_loss_runs_min};
 pub use report::Report;
 use report::{Failover, Succession, Summary};
 use timeline::Moment;

@@ -57,7 +57,7 @@ async fn remove(call: Call) -> Reply {
 
 async fn resync(call: Call) -> Reply {
     done(
-        groups::resync_within(
+        groups::resync(
             &call.context,
             call.audit(),
             vec![call.group()?],

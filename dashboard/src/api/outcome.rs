@@ -133,7 +133,7 @@ fn is_silent(context: &Context, token: &str) -> bool {
 async fn behind(context: &Context, limit: Duration) -> Result<Vec<ProxyBehind>, Failure> {
     let view = context.state.view();
     let slots = view.cluster.slots().iter().map(|slot| slot.id).collect();
-    let unfilled = context.state.try_push(slots, view.revision, limit).await?;
+    let unfilled = context.state.push(slots, view.revision, limit).await?;
     let (cluster, shown) = (context.state.cluster(), context.state.shown());
     let lacks_sentinels = |token: &str| {
         let (wanted, polled) = (cluster.sentinel(), context.polls.proxy_masters(token));

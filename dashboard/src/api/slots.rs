@@ -56,6 +56,6 @@ async fn change(
         .edit(call.audit(), move |cluster| decide(cluster, &slots));
     let revision = stored.await?.revision;
     slot_copies::spread_libraries(context, &before);
-    let settled = groups::settled_within(context, &ids, revision, call.patience).await;
+    let settled = groups::settled(context, &ids, revision, call.patience).await;
     super::done_with(settled, warnings)
 }

@@ -99,12 +99,7 @@ pub(crate) fn kind_of_refusal(findings: &[Finding]) -> Kind {
     }
 }
 
-/// Sends every proxy the slots of a group again, then clears its mark.
-pub(crate) async fn resync(context: &Context, audit: Audit, group: u32) -> Result<(), Failure> {
-    resync_within(context, audit, vec![group], WAIT_MAX).await
-}
-
-/// Like [`resync`], for all groups at once.
+/// Runs [`resync`] for all groups at once.
 pub(crate) async fn resync_all(context: &Context, audit: Audit) -> Result<(), Failure> {
     let groups = context
         .state
@@ -112,11 +107,11 @@ pub(crate) async fn resync_all(context: &Context, audit: Audit) -> Result<(), Fa
         .groups()
         .map(|group| group.id)
         .collect();
-    resync_within(context, audit, groups, WAIT_MAX).await
+    resync(context, audit, groups, WAIT_MAX).await
 }
 
-/// Like [`resync`], with a time limit for the proxies.
-pub(crate) async fn resync_within(
+/// Sends every proxy the slots of these groups again, then clears their marks.
+pub(crate) async fn resync(
     context: &Context,
     audit: Audit,
     groups: Vec<u32>,
@@ -129,12 +124,12 @@ pub(crate) async fn resync_within(
         slots.extend(view.cluster.slot_ids(*group));
     }
     state.refill(slots.clone()).await?;
-    let Err(late) = settled_within(context, &slots, view.revision, limit).await else {
+    let Err(late) = settled(context, &slots, view.revision, limit).await else {
         return mark_synced(&state, audit, groups).await;
     };
     // The caller may wait longer, and only a resync clears the mark of a group that has drifted.
     context.lease.spawn(async move {
-        let behind = state.try_push(slots, view.revision, LATE_MAX).await;
+        let behind = state.push(slots, view.revision, LATE_MAX).await;
         if behind.is_ok_and(|all| !all.iter().any(|proxy| proxy.peer.blocks()))
             && let Err(error) = mark_synced(&state, audit, groups).await
         {
@@ -155,32 +150,20 @@ async fn mark_synced(state: &State, audit: Audit, groups: Vec<u32>) -> Result<()
     Ok(())
 }
 
-/// Waits until the proxies that may serve clients hold these slots, for a bounded time.
+/// Waits at most `limit` until the proxies that may serve clients hold these slots.
 ///
 /// # Errors
 /// It names the first one that does not. It is sent them as soon as it answers.
-pub(crate) async fn settled(
-    context: &Context,
-    slots: &[u16],
-    revision: u64,
-) -> Result<(), Failure> {
-    settled_within(context, slots, revision, WAIT_MAX).await
-}
-
-/// Like [`settled`], with the time limit `limit`.
 ///
 /// # Errors
 /// As [`settled`].
-pub(crate) async fn settled_within(
+pub(crate) async fn settled(
     context: &Context,
     slots: &[u16],
     revision: u64,
     limit: Duration,
 ) -> Result<(), Failure> {
-    let behind = context
-        .state
-        .try_push(slots.to_vec(), revision, limit)
-        .await?;
+    let behind = context.state.push(slots.to_vec(), revision, limit).await?;
     match behind.iter().find(|behind| behind.peer.blocks()) {
         None => Ok(()),
         Some(Behind { token, .. }) if !context.lease.is_witnessed() => Err(Kind::ProxiesBehind

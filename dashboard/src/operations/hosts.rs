@@ -1,4 +1,5 @@
-//! Drains hosts, keeps masters off them, and balances masters. [`codis_topom::placement::hosts`] decides.
+//! Drains hosts, keeps masters off them, and balances masters. [`codis_topom::placement::hosts`]
+//! decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -249,7 +250,7 @@ pub(crate) async fn promote_all(
             // The route returns its switchovers only if it succeeds, so its caller cannot wait.
             let view = context.state.view();
             let slots = view.cluster.slot_ids(group);
-            outcome = groups::settled_within(context, &slots, view.revision, CONFIRM_MAX).await;
+            outcome = groups::settled(context, &slots, view.revision, CONFIRM_MAX).await;
         }
         outcome.map_err(|error| {
             error

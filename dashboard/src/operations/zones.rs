@@ -1,4 +1,5 @@
-//! Changes the roles of zones, and carries out takeovers. [`codis_topom::placement::sites`] decides.
+//! Changes the roles of zones, and carries out takeovers. [`codis_topom::placement::sites`]
+//! decides.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Inspects the servers of each group, and executes the plans of [`codis_topom::servers::identities`].
+//! Inspects the servers of each group, and executes the plans of
+//! [`codis_topom::servers::identities`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

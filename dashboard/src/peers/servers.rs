@@ -71,11 +71,6 @@ pub(crate) async fn disconnect(
     Ok(())
 }
 
-/// Returns the replica priority in a server's `INFO`.
-pub(crate) fn priority(info: &Fields) -> Option<u32> {
-    info.get("slave_priority")?.parse().ok()
-}
-
 /// Sets the replica priority of a server.
 ///
 /// # Errors

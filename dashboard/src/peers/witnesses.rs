@@ -1,7 +1,7 @@
 //! Asks proxies and sentinels what they know about the records and the masters.
 //!
-//! The machine decides what follows from their stamps, and [`codis_topom::sentinels::confirm`] from their
-//! masters.
+//! The machine decides what follows from their stamps, and [`codis_topom::sentinels::confirm`] from
+//! their masters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ const ADOPT_EVERY: Duration = Duration::from_secs(1);
 /// How often the version in the coordinator is compared with that in memory.
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
 
-/// Reads what a proxy knows about the records. The flag is false for Codis 3.2, which knows nothing.
+/// Reads what a proxy knows about the records. The flag is false for Codis 3.2, which knows
+/// nothing.
 pub(crate) async fn read_proxy(
     context: &Context,
     addr: &str,

@@ -1,4 +1,5 @@
-//! Brings the acknowledgement mode of the product into force. [`codis_topom::sentinels::write_ack`] decides.
+//! Brings the acknowledgement mode of the product into force. [`codis_topom::sentinels::write_ack`]
+//! decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -122,19 +122,6 @@ impl ProxyApi {
             .map(drop)
     }
 
-    /// Asks the proxy at an address who it is, and whether it takes our secret.
-    ///
-    /// # Errors
-    /// Which of the two failed, and why.
-    pub(crate) async fn identify(&self, addr: &str) -> Result<Box<Proxy>, (String, String)> {
-        let failed = |what: &str, cause: ClientError| (what.to_owned(), cause.to_string());
-        let proxy = self.model(addr).await;
-        let proxy = proxy.map_err(|cause| failed("fetch model", cause))?;
-        let ping = self.xping(addr, &proxy.token).await;
-        ping.map_err(|cause| failed("check xauth", cause))?;
-        Ok(Box::new(proxy))
-    }
-
     /// Returns a connection for polling the statistics of a proxy.
     pub(crate) fn stats_line(&self, proxy: &Proxy) -> StatsLine {
         StatsLine {
@@ -193,30 +180,10 @@ impl ProxyApi {
         self.client.get(&proxy.admin_addr, &path).await
     }
 
-    /// Sends slots to the proxy. The number identifies the newer of two fills, in case this one is
+    /// Sends slots to the proxy, with the layout that they belong to. A proxy of another product
+    /// than `id` refuses them. The number identifies the newer of two fills, in case this one is
     /// delayed; proxies of Codis 3.2 ignore it.
     pub(crate) async fn fill(
-        &self,
-        proxy: &Proxy,
-        fill: u64,
-        slots: &[&Slot],
-    ) -> Result<(), ClientError> {
-        self.fill_with(&self.client, proxy, fill, slots).await
-    }
-
-    /// Sends slots like [`ProxyApi::fill`], with the layout that they belong to.
-    pub(crate) async fn fill_at(
-        &self,
-        proxy: &Proxy,
-        (fill, layout): (u64, &Layout),
-        slots: &[&Slot],
-    ) -> Result<(), ClientError> {
-        let client = self.client.with_header(LAYOUT_HEADER, &layout.to_string());
-        self.fill_with(&client, proxy, fill, slots).await
-    }
-
-    /// Like [`ProxyApi::fill_at`]. A proxy of another product than `id` refuses the slots.
-    pub(crate) async fn fill_of(
         &self,
         (proxy, id): (&Proxy, Option<ProductId>),
         (fill, layout): (u64, &Layout),
@@ -224,16 +191,6 @@ impl ProxyApi {
     ) -> Result<(), ClientError> {
         let client = self.client.with_header(LAYOUT_HEADER, &layout.to_string());
         let client = client.with_header(PRODUCT_HEADER, &ProductId::format_optional(id));
-        self.fill_with(&client, proxy, fill, slots).await
-    }
-
-    async fn fill_with(
-        &self,
-        client: &Client,
-        proxy: &Proxy,
-        fill: u64,
-        slots: &[&Slot],
-    ) -> Result<(), ClientError> {
         let (xauth, run) = (self.xauth(&proxy.token), self.run);
         let path = format!("/api/proxy/fillslots/{xauth}?run={run}&fill={fill}");
         self.change(client.put_json::<_, String>(&proxy.admin_addr, &path, slots))

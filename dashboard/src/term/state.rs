@@ -158,20 +158,8 @@ impl State {
     }
 
     /// Waits at most `limit` until every proxy that may serve clients holds these slots as of
-    /// `revision`. Returns the proxies that are behind.
+    /// `revision`. Returns the proxies that are behind, and fails if the dashboard stops.
     pub(crate) async fn push(
-        &self,
-        slots: Vec<u16>,
-        revision: u64,
-        limit: Duration,
-    ) -> Vec<Behind> {
-        self.try_push(slots, revision, limit)
-            .await
-            .unwrap_or_default()
-    }
-
-    /// Like [`Self::push`], but fails if the dashboard stops.
-    pub(crate) async fn try_push(
         &self,
         slots: Vec<u16>,
         revision: u64,

@@ -1,4 +1,5 @@
-//! Collects the polls from which [`codis_topom::placement::spares`] and [`codis_topom::placement::hosts`] decide.
+//! Collects the polls from which [`codis_topom::placement::spares`] and
+//! [`codis_topom::placement::hosts`] decide.
 
 use codis_core::api::{HostStatus, Stats, Status, ZoneStatus};
 use codis_core::paths::monitored_group;

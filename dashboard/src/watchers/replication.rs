@@ -1,4 +1,5 @@
-//! Follows syncs, and sets the buffers of the servers. [`codis_topom::servers::replication`] decides.
+//! Follows syncs, and sets the buffers of the servers. [`codis_topom::servers::replication`]
+//! decides.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};

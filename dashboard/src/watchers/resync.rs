@@ -1,4 +1,5 @@
-//! Forces a full sync at replicas that have skipped a write. [`codis_topom::servers::resync`] decides.
+//! Forces a full sync at replicas that have skipped a write. [`codis_topom::servers::resync`]
+//! decides.
 
 use std::sync::Arc;
 use std::time::Duration;

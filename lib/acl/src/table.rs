@@ -63,8 +63,6 @@ impl KeyAccess {
     pub(crate) const METADATA: Self = Self::new(false, false);
     /// `%R~`.
     pub(crate) const READ: Self = Self::new(true, false);
-    /// `%W~`.
-    pub(crate) const WRITE: Self = Self::new(false, true);
     /// `~`.
     pub(crate) const BOTH: Self = Self::new(true, true);
 

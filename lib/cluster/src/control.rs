@@ -7,7 +7,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::api::{Overview, ProxyStats, Slot, SlotRange, Stats};
 use codis_core::audit::Origin;
-use codis_core::model::{self, SlotMapping};
+use codis_core::model::SlotMapping;
 use codis_core::records::Term;
 use codis_core::xauth;
 use codis_runtime::http::change::{Code, has_no_leader};
@@ -181,11 +181,6 @@ impl Control {
     pub(crate) async fn resync_sentinels(&self) -> Answer<()> {
         let path = format!("/api/topom/sentinels/resync-all/{}", self.xauth);
         self.put(&path).await
-    }
-
-    /// Who a proxy is.
-    pub(crate) async fn proxy_model(&self, admin: &Addr) -> Answer<model::Proxy> {
-        self.http.get(&admin.to_string(), "/proxy/model").await
     }
 
     /// A proxy's figures.

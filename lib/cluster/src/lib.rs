@@ -50,7 +50,7 @@ use crate::programs::Programs;
 use crate::progress::Progress;
 
 pub use views::Masters;
-use views::{Opinion, Views, disagreements};
+use views::Views;
 
 /// How long processes may take to end after SIGTERM; redis-server waits 10 s for its replicas.
 const STOP_MAX: Duration = Duration::from_secs(12);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener};
+use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 
 use codis_core::addr::Addr;
 
@@ -139,14 +139,6 @@ fn command_line(pid: u32) -> String {
         .map(String::from_utf8_lossy)
         .collect();
     words.join(" ")
-}
-
-/// The address that a listener got, as text.
-pub(crate) fn addr_of(listener: &TcpListener) -> io::Result<Addr> {
-    let SocketAddr::V4(local) = listener.local_addr()? else {
-        return Err(io::ErrorKind::Unsupported.into());
-    };
-    Ok(Addr::new(local.ip().to_string(), local.port()))
 }
 
 #[cfg(test)]

@@ -28,8 +28,8 @@ mod tls;
 mod watch;
 mod zookeeper;
 
+use backend::Backend;
 pub use backend::{BACKENDS, backend};
-use backend::{Backend, User};
 pub use credentials::Credentials;
 use credentials::InvalidAuth;
 use error::At;
@@ -41,7 +41,6 @@ pub use hold::Ephemeral;
 pub use lock::{Lock, LockError, Takeover};
 pub use memory::Memory;
 pub use watch::Watch;
-use zookeeper::ZooKeeper;
 
 use std::collections::BTreeSet;
 use std::fmt;

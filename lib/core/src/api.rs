@@ -34,7 +34,6 @@ pub use backup::{
     PROXY_IS_LOST, Restored, Sequence, Sources, TakenCut,
 };
 pub use certificate::{Certificate, Validity};
-pub(crate) use clients::GroupBy;
 pub use clients::{ClientFilter, ClientInfo, ClientLoad, ClientQuery, ClientRanking, Membership};
 pub use code::Code;
 pub use dashboard::{
@@ -56,7 +55,6 @@ pub use placement::{HostStatus, ReplacementStatus, SpareState, SpareStatus, Zone
 pub use polls::{Down, Info, Poll, SENTINEL_ID, votes_needed};
 pub use problem::Problem;
 pub use protections::{MissingProtection, ProxyProtections};
-pub(crate) use proxy::{Backend, RuntimeGc};
 pub use proxy::{
     CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
     RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
@@ -65,7 +63,6 @@ pub use recovery::{Overlap, ProxyWitness, Recovery, RecoveryRequest};
 pub use sharding::{Risk, RiskReport, RiskyRequests, ShardingCheck};
 pub use sites::seconds_behind;
 pub use sites::{GroupTakeover, Takeover, ZoneRole};
-pub(crate) use status::ProxyStatus;
 pub use status::{GroupStatus, Health, SentinelStatus, ServerStatus, Status, Switchover};
 pub use sync::{Resource, Shortage, SyncFailure, SyncPhase, SyncProgress};
 pub use traffic::{Point, SlowLog, SlowRequest, Traffic};
@@ -75,8 +72,6 @@ use serde::{Deserialize, Serialize};
 
 /// HTTP status of an application error.
 pub const STATUS_ERROR: u16 = 800;
-/// The form of [`STATUS_ERROR`] in early versions of Codis 3; clients treat it alike.
-pub(crate) const STATUS_ERROR_LEGACY: u16 = 1500;
 
 /// The body of an application error.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,14 +25,12 @@ pub use about::describe;
 pub use families::{
     Acl, Blocking, Channels, Cluster, Databases, Function, Keyspace, Masters, PubSub, Transaction,
 };
-pub(crate) use keys::Positions;
 pub use keys::{Args, Keys, block_option, group_option};
 pub use name::sentinel_subcommand;
 pub use name::{BadName, NAME_LEN_MAX, Name};
 pub(crate) use row::Parts;
 use row::Row;
 use table::TABLE;
-pub(crate) use words::ZeroByte;
 
 /// The number of commands in the table. [`Command::index`] is below this.
 pub const COUNT: usize = table::LEN;

@@ -1,4 +1,5 @@
-//! Distinguishes current peers from old and foreign ones (`docs/design/0064-supported-versions.md`).
+//! Distinguishes current peers from old and foreign ones
+//! (`docs/design/0064-supported-versions.md`).
 
 use std::collections::BTreeMap;
 

@@ -8,11 +8,6 @@ pub fn version() -> String {
     }
 }
 
-/// Returns the commit, or an empty string.
-pub(crate) fn commit() -> &'static str {
-    option_env!("CODIS_BUILD_COMMIT").unwrap_or_default()
-}
-
 /// Returns the compiler, the target and the profile.
 pub fn compile() -> String {
     let profile = if cfg!(debug_assertions) {

@@ -31,10 +31,6 @@ mod text;
 mod warnings;
 
 pub use document::Document;
-pub(crate) use document::Quantity;
 pub use problems::Problems;
 pub use text::{TEXT_MAX, Text, TextError, read_text};
 pub use warnings::Warnings;
-
-/// The exit code of a daemon with invalid settings, as in Codis 3.2.
-pub(crate) const EXIT_INVALID: u8 = 1;

@@ -4,7 +4,6 @@
 mod address;
 mod clock;
 
-pub(crate) use address::AdvertiseError;
 pub use address::{addresses, advertise, to_listen};
 pub use clock::{now_rfc3339, now_text, start_time_text};
 

@@ -30,15 +30,12 @@ pub use client::{Client, ClientError, RESPONSE_BYTES_MAX, STALE, WARNING};
 pub use connection::Connection;
 pub use guard::{Guard, Guarded};
 pub use percent::{percent_decoded, percent_encoded};
-pub(crate) use reply::not_found;
 pub use reply::{ApiError, Cause, JsonBody, json, ok};
 pub use secure::Encrypted;
-pub(crate) use serve::DRAIN_MAX;
 pub use serve::{CONNECTIONS_MAX, bind, serve};
 pub use standard::Standard;
 pub use target::Target;
 pub use wrap::REQUEST_BYTES_MAX;
-pub(crate) use wrap::app;
 
 /// Returns `HOST:PORT` of an address that may be written as a URL without a path.
 pub fn without_scheme(url: &str) -> String {

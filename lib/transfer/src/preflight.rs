@@ -18,9 +18,7 @@ use crate::link::{Link, field};
 use crate::obstacle::Obstacle;
 use crate::{replication, sweep};
 pub use migration::check_migration;
-pub(crate) use sentinels::sentinels;
 pub use sentinels::{Watcher, watchers};
-pub(crate) use size::needed_memory;
 
 /// The commands without which no source can be read, and no target written.
 const READS: &[&[&str]] = &[

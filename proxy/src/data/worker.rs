@@ -21,7 +21,7 @@ use crate::data::net::socket::Listener;
 use crate::data::pubsub::Hub;
 use crate::data::routing::dispatch::Router;
 pub(crate) use crate::data::session::local::Local;
-pub(crate) use crate::data::shared::{Port, Shared};
+pub(crate) use crate::data::shared::Shared;
 
 /// How often a stopping worker checks whether its sessions have ended.
 const DRAIN_POLL: Duration = Duration::from_millis(20);

@@ -61,7 +61,7 @@ impl Inherited {
             let bound = unused.bound()?;
             let optional = OPTIONAL_UNITS.iter().find(|it| Some(it.0) == name);
             let Some((unit, key, refusal)) = optional else {
-                return Err(unexpected(&settings, &bound).context("LISTEN_FDS"));
+                return Err(unexpected(settings, &bound).context("LISTEN_FDS"));
             };
             tracing::warn!(
                 %bound,
@@ -91,7 +91,7 @@ impl Inherited {
                 .iter()
                 .any(|it| it.purpose == Purpose::Main);
             if !has_clients || inherited.admin.is_none() {
-                return Err(unexpected(&settings, &bound));
+                return Err(unexpected(settings, &bound));
             }
             tracing::warn!(%bound, "closing an address of the old proxy that no setting names");
         }

@@ -8,8 +8,8 @@ use super::harness::{
     Fixture, ONE_GROUP, Server, Text, key_on, patient, settings, slot, spread, wait_for,
 };
 
-pub(crate) const CROSSSLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot: put a common \
-                             {tag} in the keys, or use a pinned database (codis-admin db pin)";
+pub(crate) const CROSSSLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot: put a \
+    common {tag} in the keys, or use a pinned database (codis-admin db pin)";
 
 fn crossing(fixture: &Fixture) -> String {
     let text = fixture.client().text(&["INFO", "proxy"]);

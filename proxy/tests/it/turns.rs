@@ -26,7 +26,7 @@ const SLOW: [&str; 4] = [
 
 /// Starts a proxy with one worker, so that all clients share its links.
 fn start(config: Settings, servers: &[&Server]) -> Fixture {
-    let fixture = Fixture::with_workers(config.into(), 1);
+    let fixture = Fixture::with_workers(config, 1);
     fixture.fill(&spread(servers, 0)).unwrap();
     fixture.put("start").unwrap();
     // On a busy machine, one exchange may show a long round trip, which widens the window.

@@ -1,5 +1,7 @@
 use bytes::Bytes;
 
+use codis_acl::SetError;
+
 use super::*;
 use crate::port::table;
 

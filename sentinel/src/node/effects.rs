@@ -52,7 +52,7 @@ impl Node {
                         .insert(link, super::probes::Requested { addr, at });
                 }
                 let target = self.target(link, addr, auth, channel);
-                self.links.connect_to(link, channel, target, sentinel);
+                self.links.connect(link, channel, target, sentinel);
             }
             Effect::Resolve { host } => self.resolve(host),
             Effect::Request { link, id, request } => {

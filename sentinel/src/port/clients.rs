@@ -162,11 +162,6 @@ impl Clients {
         self.rows.len()
     }
 
-    /// Returns true if there is no session.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.rows.is_empty()
-    }
-
     /// Iterates over the sessions in order of their ids.
     pub(crate) fn all(&self) -> impl Iterator<Item = (SessionId, &Client)> {
         self.rows.iter().map(|(&id, client)| (id, client))

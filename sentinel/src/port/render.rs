@@ -53,10 +53,6 @@ pub(crate) fn integer(count: usize) -> Value {
 }
 
 /// Renders an entry of `SENTINEL MASTERS`.
-pub(crate) fn master(view: &MasterView) -> Value {
-    master_fields(view).into()
-}
-
 pub(super) fn master_fields(view: &MasterView) -> Map {
     let MasterView {
         instance,
@@ -318,7 +314,7 @@ mod tests {
             restart_loss: None,
             witness: WitnessView::default(),
         };
-        let value = master(&view);
+        let value = Value::from(master_fields(&view));
         let fields = value.as_map().unwrap();
         let at = |index: usize| (fields[index].0.as_str(), fields[index].1.as_str());
         assert_eq!(at(4), (Some("flags"), Some("s_down,master")));

@@ -16,9 +16,6 @@ mod find;
 pub(crate) use codis_acl::CATEGORIES;
 pub(crate) use find::{find, resolve, unknown};
 
-/// The maximum number of rows.
-pub(crate) const ROWS_MAX: usize = 128;
-
 /// The files that hold the rows.
 const FILES: [&str; 5] = [
     include_str!("table/plain.json"),
@@ -196,7 +193,6 @@ mod tests {
         assert_eq!(listed.len(), 73);
         assert_eq!(top_level().count(), 15);
         assert_eq!(subcommands(get("client").unwrap()).count(), 17);
-        assert!(rows().len() <= ROWS_MAX);
         assert_eq!(TABLE.by_name.len(), rows().len(), "names are unique");
         for row in rows() {
             assert!(get(row.container()).is_some(), "{}", row.name);

@@ -39,14 +39,8 @@ pub(crate) async fn run(
         Err(error) if error.is::<TooOld>() => return Err(error),
         asked => asked,
     };
-    match &asked {
-        Ok((
-            Running {
-                description: Some(stored),
-                ..
-            },
-            _,
-        )) => {
+    match asked.as_ref().map(|(running, _)| &running.description) {
+        Ok(Some(stored)) => {
             after.follow(folder, &stored.revision)?;
         }
         Ok(_) => {}

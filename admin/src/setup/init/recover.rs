@@ -45,14 +45,9 @@ pub(crate) async fn content(
             .into_iter()
             .filter(|it| secrets.second(*it).is_some()),
     );
-    match Running::ask(&layout.cluster, secrets.require(Secret::Admin)?, common).await {
-        Ok((
-            Running {
-                description: Some(stored),
-                ..
-            },
-            _,
-        )) => {
+    let asked = Running::ask(&layout.cluster, secrets.require(Secret::Admin)?, common).await;
+    match asked.map(|(mut running, _)| (running.description.take(), running)) {
+        Ok((Some(stored), _)) => {
             if revision.content == stored.revision.content {
                 progress = Progress::default();
             }
@@ -66,7 +61,7 @@ pub(crate) async fn content(
             }
             absorb(&mut revision, &stored.revision);
         }
-        Ok((running, _)) => check_copy(&layout, &running, command.force)?,
+        Ok((None, running)) => check_copy(&layout, &running, command.force)?,
         Err(error) if command.force => warn(&format!("this host's copy may be old: {error:#}")),
         Err(error) => bail!(
             "only a leading dashboard has the current description ({error:#}). Start one, or run \

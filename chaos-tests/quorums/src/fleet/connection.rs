@@ -29,7 +29,6 @@ impl Script {
     }
 
     pub(super) fn execute(&mut self, words: &[&str], connection: &mut Connection) {
-        self.me().served.fetch_add(1, Ordering::Relaxed);
         let reply = match (words, &mut self.queued) {
             (["EXEC"], queued) => {
                 let queued = queued.take().unwrap_or_default();

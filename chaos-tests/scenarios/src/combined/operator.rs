@@ -72,7 +72,8 @@ impl Operator {
         }
     }
 
-    /// Returns true if `codis-admin status` exits 0, or the listings of Codis 3.2 show nothing wrong.
+    /// Returns true if `codis-admin status` exits 0, or the listings of Codis 3.2 show nothing
+    /// wrong.
     pub(crate) async fn sees_nothing_wrong(&self) -> bool {
         let (status, listings) = tokio::join!(self.run("status"), self.status());
         status.is_ok || listings.is_clean()

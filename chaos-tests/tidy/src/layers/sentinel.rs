@@ -6,7 +6,7 @@ use crate::files::{Tree, fail_if_any};
 const SOURCE: &str = "sentinel/proto/src/";
 /// Lowest first, as `lib.rs` describes them.
 const FLOORS: [&str; 6] = [
-    "ids epochs timing hello hosts recorded settings info input scripts event persist effect fence \
+    "ids epochs timing hello hosts recorded settings info input scripts event persist fence effect \
      view unfit schedule",
     "rules",
     "link stall disk holders history core master",

@@ -133,6 +133,7 @@ impl Refusals {
     }
 
     /// Returns the number of refusals by `by`.
+    #[cfg(test)]
     pub(crate) fn get(&self, by: RefusedBy) -> u64 {
         let by = by.name();
         self.0.get_or_create(&By { by }).get()

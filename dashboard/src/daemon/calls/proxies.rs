@@ -75,7 +75,7 @@ pub(crate) async fn call(
         } => {
             let slots: Vec<&Slot> = slots.iter().map(|slot| &**slot).collect();
             let to = (proxy, context.state.cluster().stamp().id);
-            let filled = api.fill_of(to, (number, &layout), &slots).await;
+            let filled = api.fill(to, (number, &layout), &slots).await;
             if filled.is_ok() {
                 context.counters.fills.inc();
             }

@@ -60,7 +60,7 @@ pub(super) async fn read(context: &Context, limit: Duration) -> Result<Reading, 
         let lacks_master = |it: &Option<Report>| it.as_ref().is_none_or(|it| !it.is_master);
         silent = Vec::from_iter(all().filter(|it| lacks_master(it.1)).map(|it| it.0));
         let records = [&*cluster, &context.state.cluster()];
-        let mut cut = match cut::assemble_partial(records, &positions, time_ms) {
+        let mut cut = match cut::assemble(records, &positions, time_ms) {
             Err(NoCut::Changed) if Instant::now() < deadline => continue,
             assembled => assembled.map_err(|it| Failure::new(it.to_string()))?,
         };

@@ -98,9 +98,10 @@ async fn check_server(
     server: &mut Connection,
     checked: &mut CheckedCertificate,
 ) {
-    let mut files = ServerFiles::default();
-    files.cert = setting(server, "tls-cert-file").await.unwrap_or_default();
-    files.key = setting(server, "tls-key-file").await.unwrap_or_default();
+    let files = ServerFiles {
+        cert: setting(server, "tls-cert-file").await.unwrap_or_default(),
+        key: setting(server, "tls-key-file").await.unwrap_or_default(),
+    };
     let addr = checked.holder.clone();
     context.polls.notes().server_files.insert(addr, files);
 

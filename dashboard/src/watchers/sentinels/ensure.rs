@@ -95,15 +95,7 @@ impl SentinelSync {
         let mut wanted = wanted(context, cluster).await?;
         add_polled(context, cluster, &mut wanted);
         let mut peer = connect(&self.addr, settings).await?;
-        let release = Release::of_sentinel(&peer.info().await?);
-        // One that is too old has a finding. It still votes, so it must get the orders too.
-        if release == Release::Foreign
-            && let Err(why) = crate::peers::write_ack::check_sentinel(context, &self.addr, release)
-        {
-            // It has replaced a codis-sentinel. With monitors it could promote any replica.
-            forget(context, audit, &self.addr).await?;
-            return Err(Error::Refused(why));
-        }
+        self.refuse_stock(context, audit, &mut peer).await?;
         let mut seen = self.examine(context, &mut peer).await?;
         let newer;
         let (mut cluster, mut held) = (cluster, BTreeMap::new());
@@ -173,6 +165,24 @@ impl SentinelSync {
         // The floors that it has before any order show whether it has kept its state.
         self.report_leasing(context, &seen).await;
         Ok(seen)
+    }
+
+    /// Takes the monitors from a stock sentinel that has replaced ours under `"sync"`, because it
+    /// could promote any replica. One that is only too old still votes, so it gets the orders.
+    async fn refuse_stock(
+        &self,
+        context: &Context,
+        audit: &Audit,
+        peer: &mut Peer,
+    ) -> Result<(), Error> {
+        let release = Release::of_sentinel(&peer.info().await?);
+        if release == Release::Foreign
+            && let Err(why) = crate::peers::write_ack::check_sentinel(context, &self.addr, release)
+        {
+            forget(context, audit, &self.addr).await?;
+            return Err(Error::Refused(why));
+        }
+        Ok(())
     }
 
     /// Reports to the dashboard's machine whether the sentinel can fence slot tables.

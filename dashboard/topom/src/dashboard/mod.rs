@@ -68,7 +68,6 @@ use leading::Leading;
 pub use commands::{
     Failover, GroupReport, Query, Readiness, Reading, SentinelCall, ServerCall, ServerReport,
 };
-pub(crate) use effect::Edited;
 pub use effect::{Call, Effect, Figure, ProxyCall, Recorded};
 pub use input::{
     Answer, Audit, Behind, Decide, EditError, Input, ProxyAnswer, ProxyFailure, ProxyFigures, Push,

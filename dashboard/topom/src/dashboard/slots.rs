@@ -1,5 +1,5 @@
-//! Migrations: executes what the [`mover`](crate::slots::mover) decides. Each slot has its own effect, so
-//! no slot waits for another.
+//! Migrations: executes what the [`mover`](crate::slots::mover) decides. Each slot has its own
+//! effect, so no slot waits for another.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -97,7 +97,7 @@ impl Slots {
         self.revision = view.revision;
         // Slots that finished together advance together, so that their changes can share a commit.
         let done = std::mem::take(&mut self.done);
-        self.mover.handle_all_done(cx.now, &view.cluster, done);
+        self.mover.handle_done(cx.now, &view.cluster, done);
         // Those that ended have made room.
         self.mover.handle_cluster(cx.now, &view.cluster);
         while let Some(effect) = self.mover.poll_effect() {

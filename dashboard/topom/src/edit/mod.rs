@@ -20,7 +20,6 @@ pub use actions::{
     cancel_action, cancel_range, create_action, create_range, create_some, queue_all,
     remove_action, set_disabled, set_interval,
 };
-pub(crate) use description::DescriptionRefusal;
 pub use description::replace_description;
 pub(crate) use groups::mark_out_of_sync;
 pub use groups::{create_group, group_id, mark_synced, remove_group};

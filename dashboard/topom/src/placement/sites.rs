@@ -1,6 +1,7 @@
 //! Decides changes of the roles of zones: standby zones, switches and takeovers.
 //!
-//! See `docs/design/0053-standby-zones.md`. [`crate::placement::hosts`] moves the masters afterwards.
+//! See `docs/design/0053-standby-zones.md`. [`crate::placement::hosts`] moves the masters
+//! afterwards.
 
 mod monitors;
 mod takeover;

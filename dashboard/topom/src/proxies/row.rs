@@ -162,11 +162,6 @@ impl Row {
         news
     }
 
-    /// Returns true if the row may send.
-    pub(crate) const fn is_open(&self) -> bool {
-        self.open
-    }
-
     /// Retries at once, because a caller is waiting for this row.
     pub(crate) fn handle_nudge(&mut self, now: Time) {
         for id in &self.lacking {

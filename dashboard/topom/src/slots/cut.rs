@@ -59,29 +59,17 @@ pub fn substitute(replicas: Vec<Report>, history: &str, has_set: bool) -> Option
         .max_by_key(|it| it.at.offset)
 }
 
-/// Returns the cut of positions that were read between two states of the records.
-///
-/// # Errors
-/// See [`NoCut`].
-pub(crate) fn assemble(
-    records: [&Cluster; 2],
-    positions: &BTreeMap<u32, Report>,
-    time_ms: i64,
-) -> Result<Cut, NoCut> {
-    let cut = assemble_partial(records, positions, time_ms)?;
-    first_missing(&cut).map_or(Ok(cut), Err)
-}
-
 /// Returns why a cut has missing slots, if it has any.
 pub fn first_missing(cut: &Cut) -> Option<NoCut> {
     cut.missing.keys().next().copied().map(NoCut::Silent)
 }
 
-/// Like [`assemble`], but a group without a position only makes its slots missing.
+/// Returns the cut of positions that were read between two states of the records. The slots of a
+/// group without a position are missing.
 ///
 /// # Errors
 /// See [`NoCut`].
-pub fn assemble_partial(
+pub fn assemble(
     [before, after]: [&Cluster; 2],
     positions: &BTreeMap<u32, Report>,
     time_ms: i64,
@@ -167,8 +155,8 @@ mod tests {
             Err(NoCut::Split(1))
         );
         assert_eq!(
-            assemble([&copying; 2], &BTreeMap::new(), 0),
-            Err(NoCut::Silent(1))
+            assemble([&copying; 2], &BTreeMap::new(), 0).map(|cut| first_missing(&cut)),
+            Ok(Some(NoCut::Silent(1)))
         );
     }
 

@@ -191,20 +191,9 @@ impl Mover {
         }
     }
 
-    /// Handles the result of a slot's effect. `cluster` includes what the effect stored.
+    /// Handles the results of effects as a batch, so that the next steps of their slots can share
+    /// one commit and one call per proxy. `cluster` includes what the effects stored.
     pub(crate) fn handle_done(
-        &mut self,
-        now: Time,
-        cluster: &Cluster,
-        slot: u16,
-        outcome: Outcome,
-    ) {
-        self.handle_all_done(now, cluster, [(slot, outcome)]);
-    }
-
-    /// Handles the results of several slots as a batch, so that their next steps can share one
-    /// commit and one call per proxy.
-    pub(crate) fn handle_all_done(
         &mut self,
         now: Time,
         cluster: &Cluster,

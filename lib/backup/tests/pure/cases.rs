@@ -41,8 +41,10 @@ fn followed() -> World {
 #[test]
 fn a_slow_clock_keeps_the_newest_backups_without_a_sequence() {
     let backups = [0, 1, 2, 3].map(|hours| {
-        let mut point = Point::default();
-        point.time_ms = START_MS + hours * HOUR_MS;
+        let point = Point {
+            time_ms: START_MS + hours * HOUR_MS,
+            ..Point::default()
+        };
         Backup::new(hours.to_string(), String::new(), Index::of_snapshots(point))
     });
     let catalog = Catalog::new(backups.into(), Vec::new(), Vec::new());

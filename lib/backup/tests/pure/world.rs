@@ -61,9 +61,10 @@ impl World {
     }
 
     pub(crate) fn request(&self) -> Request {
-        let mut request = Request::default();
-        request.product_id = OWNERS[self.owner].to_owned();
-        request
+        Request {
+            product_id: OWNERS[self.owner].to_owned(),
+            ..Request::default()
+        }
     }
 
     fn cut(&mut self) -> Cut {

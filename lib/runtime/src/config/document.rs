@@ -239,19 +239,7 @@ impl Document {
         });
     }
 
-    /// Parses text as a `T`, and reports the error of `T`.
-    pub(crate) fn parsed<T: FromStr>(&mut self, key: &str, into: &mut T)
-    where
-        T::Err: Display,
-    {
-        self.read(key, into, |raw| {
-            raw.text()?
-                .parse()
-                .map_err(|error: T::Err| error.to_string())
-        });
-    }
-
-    /// Like [`Self::parsed`], for a value that may also be a number without quotes.
+    /// Parses a text, or a number without quotes, as a `T`. Reports the error of `T`.
     pub fn number_or_word<T: FromStr>(&mut self, key: &str, into: &mut T)
     where
         T::Err: Display,

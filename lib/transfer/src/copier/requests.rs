@@ -75,7 +75,6 @@ impl Copier {
     async fn copy(&mut self, slots: Vec<SlotId>, addr: &str, queued: Option<usize>, done: Done) {
         match self.target(addr).await {
             Ok(target) => {
-                if self.records.is_some() {}
                 self.machine
                     .handle_copy(self.now(), slots, target, queued, done);
                 self.execute_effects();

@@ -34,15 +34,6 @@ impl Watcher {
     }
 }
 
-/// Returns a description of each sentinel that watches a server.
-///
-/// # Errors
-/// As [`watchers`].
-pub(crate) async fn sentinels(addr: &str, login: &Login) -> Result<Vec<String>, Error> {
-    let found = watchers(addr, login).await?;
-    Ok(found.into_iter().map(|it| it.description).collect())
-}
-
 /// Returns the sentinels that watch a server.
 ///
 /// # Errors

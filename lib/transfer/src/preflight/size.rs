@@ -18,19 +18,6 @@ const SCAN_COUNT: &str = "500";
 /// The bytes of a key in the hash tables of a server, which `MEMORY USAGE` leaves out.
 const TABLE_BYTES: u64 = 32;
 
-/// Returns the bytes by which a target grows when it receives the keys of `slots` from a source.
-/// Keys that the target already has count with the difference.
-///
-/// # Errors
-/// A server cannot be reached, or the source refuses `SCAN`.
-pub(crate) async fn needed_memory(
-    source: (&str, &Login),
-    target: (&str, &Login),
-    slots: &Slots,
-) -> Result<u64, Error> {
-    estimate(source, Some(target), slots, None).await
-}
-
 impl Survey {
     /// Counts the keys with a TTL as free memory, if this target evicts only those.
     ///
@@ -45,8 +32,9 @@ impl Survey {
         Ok(())
     }
 
-    /// Like [`needed_memory`] for this target, without the keys that it may evict. Returns `None`
-    /// if it takes any amount.
+    /// Returns the bytes by which this target grows when it receives the keys of `slots`. Keys that
+    /// it has already count with the difference, and those that it may evict do not count. Returns
+    /// `None` if it takes any amount.
     ///
     /// # Errors
     /// A server cannot be reached, or the source refuses `SCAN`.

@@ -9,12 +9,12 @@
 //! too. A server answers a whole batch at once and serves many connections, so the position of a
 //! request does not show whether it is the cause. Its command does: see [`may_block`].
 
-use codis_core::command::{self, Access};
+use codis_core::command;
 use codis_core::guard::{self, Effect, Fallback, Hazards};
 use codis_core::in_sync::outcome::Risk;
 use codis_core::resp::{Limits, RequestScanner};
 
-use crate::data::{reply, request};
+use crate::data::reply;
 
 /// Reads that take constant or logarithmic time for each argument, besides copying the reply.
 const CHEAP_READS: &str = "DBSIZE EXISTS EXPIRETIME GEODIST GEOHASH GEOPOS GET GETBIT GETRANGE \
@@ -58,12 +58,8 @@ pub(crate) enum Verdict {
     Failed,
 }
 
-/// Returns the verdict on a request whose connection can no longer answer.
-pub(crate) const fn on_loss(access: Access, sent: Sent) -> Verdict {
-    judge_loss(request::effect(access, true), sent, false)
-}
-
-/// Like [`on_loss`]. `is_overtaken` is [`Hazards::is_overtaken`].
+/// Returns the verdict on a request whose connection can no longer answer. `is_overtaken` is
+/// [`Hazards::is_overtaken`].
 pub(super) const fn judge_loss(effect: Effect, sent: Sent, is_overtaken: bool) -> Verdict {
     let is_suspect = match sent {
         Sent::Nothing | Sent::Partly => return Verdict::Again,
@@ -186,11 +182,6 @@ pub(crate) fn is_out_of_service(reply: &[u8]) -> bool {
         || lacks_replicas(reply)
 }
 
-/// Returns true if a blocked command has ended because its master became a replica.
-pub(crate) fn is_demoted(reply: &[u8]) -> bool {
-    reply.starts_with(b"-UNBLOCKED force unblock")
-}
-
 /// Returns true if an error reply says that a master did not run a write because it has too few
 /// replicas.
 pub(crate) fn lacks_replicas(reply: &[u8]) -> bool {
@@ -252,7 +243,14 @@ pub(crate) fn lacks_resp3(reply: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use codis_core::command::Access;
+
     use super::*;
+    use crate::data::request;
+
+    const fn on_loss(access: Access, sent: Sent) -> Verdict {
+        judge_loss(request::effect(access, true), sent, false)
+    }
 
     #[test]
     fn generated_ids_and_random_choices_are_found_in_any_command_of_a_request() {

@@ -21,9 +21,11 @@ fn data_link(down_after: u64) -> (Link, Outbox) {
 }
 
 fn drain(out: &mut Outbox) -> Vec<String> {
-    let name = |effect| match effect {
-        Effect::Request { request, .. } => format!("{request:?}"),
-        effect => format!("{effect:?}"),
+    let name = |effect| {
+        if let Effect::Request { request, .. } = &effect {
+            return format!("{request:?}");
+        }
+        format!("{effect:?}")
     };
     let short = |text: String| text.split([' ', '{']).next().unwrap_or_default().to_owned();
     std::iter::from_fn(|| out.pop())

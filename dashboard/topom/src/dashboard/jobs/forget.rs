@@ -1,10 +1,10 @@
 //! Makes the sentinels forget replicas that left their group, and sentinels that left the product.
 //!
-//! [`crate::sentinels::forget`] chooses the sentinel to reset; this job decides when. A replica that still
-//! replicates the master cannot be forgotten, and is handled by [`super::unlisted`]. A sentinel
-//! that counts too many peers again after its reset may have received a late hello, which a cut-off
-//! server has kept. After a second reset, the cause is a foreign sentinel that monitors the same
-//! master, so there is no third one.
+//! [`crate::sentinels::forget`] chooses the sentinel to reset; this job decides when. A replica
+//! that still replicates the master cannot be forgotten, and is handled by [`super::unlisted`]. A
+//! sentinel that counts too many peers again after its reset may have received a late hello, which
+//! a cut-off server has kept. After a second reset, the cause is a foreign sentinel that monitors
+//! the same master, so there is no third one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

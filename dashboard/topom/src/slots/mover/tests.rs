@@ -102,19 +102,19 @@ fn a_slot_is_not_turned_round_while_a_command_may_be_alive() {
     assert!(matches!(mover.poll_effect(), Some(Effect::Migrate(_))));
     world.cancel_once(SLOT);
     let failed = || Outcome::Failed("no answer in time".to_owned());
-    mover.handle_done(now(0), &world.cluster, SLOT, failed());
+    mover.handle_done(now(0), &world.cluster, [(SLOT, failed())]);
     for _ in 0..3 {
         let again = mover.poll_timeout().unwrap();
         mover.handle_cluster(again, &world.cluster);
         let (slot, source) = (SLOT, "g1:1".to_owned());
         assert_eq!(mover.poll_effect(), Some(Effect::Quiesce { slot, source }));
-        mover.handle_done(again, &world.cluster, SLOT, failed());
+        mover.handle_done(again, &world.cluster, [(SLOT, failed())]);
         assert_eq!(mover.poll_effect(), None);
     }
     let again = mover.poll_timeout().unwrap();
     mover.handle_cluster(again, &world.cluster);
     assert!(matches!(mover.poll_effect(), Some(Effect::Quiesce { .. })));
-    mover.handle_done(again, &world.cluster, SLOT, Outcome::Done);
+    mover.handle_done(again, &world.cluster, [(SLOT, Outcome::Done)]);
     assert_eq!(world.store_next(&mut mover, again), Some(Act::Hold));
 }
 
@@ -128,15 +128,19 @@ fn a_cancelled_slot_whose_keys_cannot_move_belongs_where_they_are() {
         let mut mover = world.mover();
         mover.handle_cluster(now(0), &world.cluster);
         assert!(matches!(mover.poll_effect(), Some(Effect::Quiesce { .. })));
-        mover.handle_done(now(0), &world.cluster, SLOT, Outcome::Stranded { group });
+        mover.handle_done(
+            now(0),
+            &world.cluster,
+            [(SLOT, Outcome::Stranded { group })],
+        );
         // After a failed write the source is checked again, instead of storing another step.
         assert!(matches!(mover.poll_effect(), Some(Effect::Store(_))));
         let refused = Outcome::Failed("no answer in time".to_owned());
-        mover.handle_done(now(0), &world.cluster, SLOT, refused);
+        mover.handle_done(now(0), &world.cluster, [(SLOT, refused)]);
         let again = mover.poll_timeout().unwrap();
         mover.handle_cluster(again, &world.cluster);
         assert!(matches!(mover.poll_effect(), Some(Effect::Quiesce { .. })));
-        mover.handle_done(again, &world.cluster, SLOT, Outcome::Stranded { group });
+        mover.handle_done(again, &world.cluster, [(SLOT, Outcome::Stranded { group })]);
         let done = world.store_next(&mut mover, again);
         assert_eq!(done, Some(Act::Settle { group }));
         assert_eq!(world.record(SLOT).group_id, group);
@@ -157,7 +161,7 @@ fn a_finished_slot_is_cleared_when_the_proxies_know() {
     let mut mover = world.mover();
     mover.handle_cluster(now(0), &world.cluster);
     assert_eq!(mover.poll_effect(), Some(Effect::Push { slot: SLOT }));
-    mover.handle_done(now(0), &world.cluster, SLOT, Outcome::Done);
+    mover.handle_done(now(0), &world.cluster, [(SLOT, Outcome::Done)]);
     assert_eq!(world.store_next(&mut mover, now(0)), Some(Act::Clear));
     assert!(mover.progress().is_empty());
 }
@@ -175,7 +179,7 @@ fn a_proxy_that_does_not_take_the_lock_ends_the_hold() {
     assert!(world.cluster.is_held(SLOT));
     assert_eq!(mover.poll_effect(), Some(Effect::Push { slot: SLOT }));
     let why = Outcome::Failed("proxy-[p] is behind".to_owned());
-    mover.handle_done(now(800), &world.cluster, SLOT, why);
+    mover.handle_done(now(800), &world.cluster, [(SLOT, why)]);
     assert_eq!(world.store_next(&mut mover, now(800)), Some(Act::Release));
     assert!(!world.cluster.is_held(SLOT));
     assert_eq!(mover.poll_effect(), None);
@@ -196,7 +200,7 @@ fn the_error_of_a_slot_ends_with_it_while_another_slot_migrates() {
     let mut mover = world.mover();
     mover.handle_cluster(now(0), &world.cluster);
     let why = Outcome::Failed("no answer in time".to_owned());
-    mover.handle_done(now(0), &world.cluster, SLOT, why);
+    mover.handle_done(now(0), &world.cluster, [(SLOT, why)]);
     assert!(mover.status().starts_with("[ERROR]"));
     world.cancel_once(SLOT);
     mover.handle_cluster(now(1), &world.cluster);
@@ -211,7 +215,7 @@ fn a_failure_to_start_is_shown_until_the_slot_has_started() {
     mover.handle_cluster(now(0), &world.cluster);
     assert!(matches!(mover.poll_effect(), Some(Effect::Store(_))));
     let why = Outcome::Failed("no answer in time".to_owned());
-    mover.handle_done(now(0), &world.cluster, SLOT, why);
+    mover.handle_done(now(0), &world.cluster, [(SLOT, why)]);
     let again = mover.poll_timeout().unwrap();
     mover.handle_cluster(again, &world.cluster);
     assert_eq!(mover.status(), "[ERROR] Slot[0007]: no answer in time");
@@ -260,7 +264,7 @@ fn a_source_that_hangs_again_stops_nobody_else() {
     mover.handle_cluster(now(0), &world.cluster);
     assert!(matches!(mover.poll_effect(), Some(Effect::Migrate(_))));
     let why = Outcome::Failed("no answer in time".to_owned());
-    mover.handle_done(now(0), &world.cluster, 10, why);
+    mover.handle_done(now(0), &world.cluster, [(10, why)]);
     let again = mover.poll_timeout().unwrap();
     mover.handle_cluster(again, &world.cluster);
     assert!(matches!(mover.poll_effect(), Some(Effect::Migrate(_))));
@@ -333,14 +337,14 @@ fn a_failover_of_the_source_starts_again_at_its_first_database() {
     mover.handle_cluster(now(0), &world.cluster);
     assert_eq!(command(&mut mover).db, 0);
     let moved = |left, next_db| Outcome::Moved { left, next_db };
-    mover.handle_done(now(0), &world.cluster, SLOT, moved(0, Some(3)));
+    mover.handle_done(now(0), &world.cluster, [(SLOT, moved(0, Some(3)))]);
     assert_eq!(command(&mut mover).db, 3);
     assert_eq!(mover.status(), "[OK] Slot[0007]@DB[0]=0");
     world.fail_over(1, "n:1");
-    mover.handle_done(now(0), &world.cluster, SLOT, moved(0, None));
+    mover.handle_done(now(0), &world.cluster, [(SLOT, moved(0, None))]);
     let again = command(&mut mover);
     assert_eq!((again.db, again.source.as_str()), (0, "n:1"));
-    mover.handle_done(now(0), &world.cluster, SLOT, moved(0, None));
+    mover.handle_done(now(0), &world.cluster, [(SLOT, moved(0, None))]);
     assert_eq!(world.store_next(&mut mover, now(0)), Some(Act::Finish));
 }
 
@@ -356,8 +360,7 @@ fn a_pause_between_commands_is_kept() {
     mover.handle_done(
         now(10),
         &world.cluster,
-        SLOT,
-        Outcome::Moved { left, next_db },
+        [(SLOT, Outcome::Moved { left, next_db })],
     );
     assert_eq!(mover.poll_effect(), None);
     assert_eq!(mover.poll_timeout(), Some(now(12)));

@@ -58,10 +58,10 @@ impl Peers {
         let Some(peer) = peers.find(|peer| peer.node.link == link) else {
             return;
         };
-        match response {
-            Response::Judged(verdict) => peer.verdicts.answered = Some((now, verdict.clone())),
-            Response::Unsupported => peer.verdicts.unreadable_at = Some(now),
-            _ => {}
+        if let Response::Judged(verdict) = response {
+            peer.verdicts.answered = Some((now, verdict.clone()));
+        } else if *response == Response::Unsupported {
+            peer.verdicts.unreadable_at = Some(now);
         }
     }
 

@@ -49,17 +49,13 @@ fn in_words(error: &io::Error) -> String {
         .to_owned()
 }
 
-/// Reads an ACL file.
+/// Reads an ACL file. An empty one is rejected if it would remove the port's password
+/// (`would_open`).
 ///
 /// # Errors
 ///
 /// Fails if the file is unreadable or invalid. The message lists every problem.
-pub(crate) fn read(path: &Path, pubsub: PubsubDefault) -> Result<Users, LoadError> {
-    read_protecting(path, pubsub, false)
-}
-
-/// Like [`read`], but rejects an empty file if it would remove the port's password (`would_open`).
-pub(crate) fn read_protecting(
+pub(crate) fn read(
     path: &Path,
     pubsub: PubsubDefault,
     would_open: bool,
@@ -85,7 +81,7 @@ pub(crate) async fn load(session: &Session) -> Answer {
     let _guard = shared.access.file_use.lock().await;
     let pubsub = shared.access.state().users.pubsub_default();
     let would_open = !shared.access.state().users.is_open();
-    let read = move || read_protecting(&path, pubsub, would_open);
+    let read = move || read(&path, pubsub, would_open);
     let read = tokio::task::spawn_blocking(read).await;
     let users = match read {
         Ok(Ok(users)) => users,

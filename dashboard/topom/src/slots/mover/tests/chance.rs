@@ -74,7 +74,7 @@ impl Play {
     fn finish(&mut self, effect: &Effect, outcome: Outcome) {
         let slot = slot_of(effect);
         self.mover
-            .handle_done(self.clock, &self.world.cluster, slot, outcome);
+            .handle_done(self.clock, &self.world.cluster, [(slot, outcome)]);
     }
 
     fn play(&mut self, event: Event) {

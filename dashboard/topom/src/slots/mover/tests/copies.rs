@@ -68,7 +68,7 @@ fn copied(world: &mut World, mover: &mut Mover) {
     for _ in 0..2 {
         let effect = mover.poll_effect().unwrap();
         let outcome = world.carry_out(&effect);
-        mover.handle_done(now(0), &world.cluster, SLOT, outcome);
+        mover.handle_done(now(0), &world.cluster, [(SLOT, outcome)]);
     }
 }
 
@@ -81,7 +81,7 @@ fn a_cancel_ends_a_copy_that_is_under_way() {
     world.store_next(&mut mover, now(0));
     let sweep = mover.poll_effect().unwrap();
     assert!(matches!(sweep, Effect::Sweep { .. }));
-    mover.handle_done(now(0), &world.cluster, SLOT, Outcome::Done);
+    mover.handle_done(now(0), &world.cluster, [(SLOT, Outcome::Done)]);
     assert!(matches!(mover.poll_effect(), Some(Effect::Copy(_))));
     world.cancel_once(SLOT);
     assert_eq!(world.record(SLOT).action, SlotAction::default());
@@ -102,7 +102,7 @@ fn a_copy_begins_anew_when_a_master_has_changed() {
     world.fail_over(1, "n:1");
     mover.handle_cluster(now(0), &world.cluster);
     assert!(matches!(mover.poll_effect(), Some(Effect::Push { .. })));
-    mover.handle_done(now(0), &world.cluster, SLOT, Outcome::Done);
+    mover.handle_done(now(0), &world.cluster, [(SLOT, Outcome::Done)]);
     assert_eq!(world.store_next(&mut mover, now(0)), Some(Act::Release));
     assert!(matches!(mover.poll_effect(), Some(Effect::Sweep { .. })));
 }
@@ -121,14 +121,14 @@ fn a_copy_that_is_late_to_be_complete_is_tried_again() {
             // The replicas catch up before the next hold, and the copy is kept.
             assert!(matches!(mover.poll_effect(), Some(Effect::Copy(_))));
             assert_eq!(mover.poll_effect(), None);
-            mover.handle_done(again, &world.cluster, SLOT, Outcome::Done);
+            mover.handle_done(again, &world.cluster, [(SLOT, Outcome::Done)]);
         }
         assert_eq!(world.store_next(&mut mover, again), Some(Act::Hold));
         assert!(matches!(mover.poll_effect(), Some(Effect::Push { .. })));
-        mover.handle_done(again, &world.cluster, SLOT, Outcome::Done);
+        mover.handle_done(again, &world.cluster, [(SLOT, Outcome::Done)]);
         assert!(matches!(mover.poll_effect(), Some(Effect::Complete(_))));
         let late = Outcome::Failed("a replica is late".to_owned());
-        mover.handle_done(again, &world.cluster, SLOT, late);
+        mover.handle_done(again, &world.cluster, [(SLOT, late)]);
         assert_eq!(world.store_next(&mut mover, again), Some(Act::Release));
         assert_eq!(mover.progress()[0].failures, 1);
     }
@@ -154,7 +154,7 @@ fn cancelled(world: &mut World, mover: &mut Mover) -> (Time, Effect) {
     // The next hold is refused, because the record has changed.
     let hold = mover.poll_effect().unwrap();
     let refused = world.carry_out(&hold);
-    mover.handle_done(now(0), &world.cluster, SLOT, refused);
+    mover.handle_done(now(0), &world.cluster, [(SLOT, refused)]);
     assert_eq!(mover.poll_timeout(), None, "the pause ends with the action");
     (now(0), mover.poll_effect().unwrap())
 }
@@ -170,12 +170,12 @@ fn each_copy_that_is_cancelled_is_deleted() {
     assert!(matches!(sweep, Effect::Sweep { .. }), "{sweep:?}");
     // The slot starts to migrate again before the deletion of the keys is recorded.
     world.queue(SLOT, 2);
-    mover.handle_done(again, &world.cluster, SLOT, Outcome::Done);
+    mover.handle_done(again, &world.cluster, [(SLOT, Outcome::Done)]);
     assert_eq!(world.store_next(&mut mover, again), Some(Act::Prepare));
     for _ in 0..2 {
         let effect = mover.poll_effect().unwrap();
         let outcome = world.carry_out(&effect);
-        mover.handle_done(again, &world.cluster, SLOT, outcome);
+        mover.handle_done(again, &world.cluster, [(SLOT, outcome)]);
     }
     let (_, next) = cancelled(&mut world, &mut mover);
     assert_eq!(next, sweep, "there are keys again");
@@ -195,19 +195,19 @@ fn the_next_hold_waits_for_the_last_commit_of_a_flip_unless_that_fails() {
                 break effect;
             }
             let outcome = world.carry_out(&effect);
-            mover.handle_done(now(0), &world.cluster, SLOT, outcome);
+            mover.handle_done(now(0), &world.cluster, [(SLOT, outcome)]);
         };
         world.queue(NEXT, 2);
         mover.handle_cluster(now(0), &world.cluster);
         while let Some(effect) = mover.poll_effect() {
             let outcome = world.carry_out(&effect);
             assert!(!world.cluster.is_held(NEXT));
-            mover.handle_done(now(0), &world.cluster, NEXT, outcome);
+            mover.handle_done(now(0), &world.cluster, [(NEXT, outcome)]);
         }
         if last == Outcome::Done {
             world.carry_out(&clear);
         }
-        mover.handle_done(now(0), &world.cluster, SLOT, last);
+        mover.handle_done(now(0), &world.cluster, [(SLOT, last)]);
         let is_hold = |effect| matches!(effect, Effect::Store(step) if step.act == Act::Hold);
         assert!(std::iter::from_fn(|| mover.poll_effect()).any(is_hold));
     }
@@ -235,10 +235,10 @@ fn after_a_late_result(is_late: fn(&Effect) -> bool, late: Option<Outcome>) -> V
         if done.is_empty() {
             break;
         }
-        mover.handle_all_done(now(0), &world.cluster, done);
+        mover.handle_done(now(0), &world.cluster, done);
     }
     let outcome = late.unwrap_or_else(|| world.carry_out(&kept.unwrap()));
-    mover.handle_done(now(0), &world.cluster, OTHER, outcome);
+    mover.handle_done(now(0), &world.cluster, [(OTHER, outcome)]);
     std::iter::from_fn(|| mover.poll_effect()).collect()
 }
 

@@ -211,7 +211,7 @@ impl World {
             let slot = slot_of(&effect);
             let outcome = self.carry_out(&effect);
             if !matches!(effect, Effect::Abandon { .. }) {
-                mover.handle_done(clock, &self.cluster, slot, outcome);
+                mover.handle_done(clock, &self.cluster, [(slot, outcome)]);
             }
             self.mover = Some(mover);
             each(self);
@@ -228,7 +228,7 @@ impl World {
         };
         let outcome = self.carry_out(&effect);
         assert_eq!(outcome, Outcome::Done);
-        mover.handle_done(now, &self.cluster, step.slot(), outcome);
+        mover.handle_done(now, &self.cluster, [(step.slot(), outcome)]);
         Some(step.act)
     }
 
