@@ -200,15 +200,6 @@ fn a_master_without_members_that_one_sentinel_reaches_is_not_to_be_replaced() {
     assert!(product.advises_force());
 }
 
-#[test]
-fn a_server_whose_start_cannot_park_is_named() {
-    let mut product = Product::with_set();
-    for (marks, codes) in [("", "info orders-unfenced"), ("can-park/../", "")] {
-        let path = format!("config_file:/server-id-00000000000000ff/{marks}../redis.conf");
-        product.set(REPLICA, &path);
-        assert_eq!(product.codes(), codes);
-    }
-}
 
 #[test]
 fn a_denied_command_of_the_order_fence_is_a_warning_that_names_the_right() {

@@ -92,10 +92,16 @@ fn the_last_resort_does_not_open_an_empty_master_beside_a_replica_with_keys() {
         (STANDBY, true, "group remove-server 1 e:6379 --force"),
     ] {
         let mut product = with_standby(1000);
-        for monitor in product.stats.sentinels.stats.values_mut() {
-            let master = &mut monitor.sentinel.get_mut("demo-1").unwrap().master;
-            master.insert("flags".into(), "s_down,o_down".into());
-        }
+        let standby = Compared {
+            addr: STANDBY.parse().unwrap(),
+            order: Order::Newer(Reason::Proof(Proof::LostOffset)),
+            hold: Hold::Evidence,
+        };
+        let verdict = Verdict {
+            copies: vec![standby],
+            ..Verdict::default()
+        };
+        publish(&mut product, "s_down,o_down", &verdict);
         let parked = codis_core::topology::parking();
         product.set(MASTER, &format!("role:slave master_addr:{parked}"));
         product.set(has_keys, "db0:keys=1");

@@ -385,6 +385,15 @@ fn a_sentinel_in_doubt_opens_no_master_without_the_verdicts_of_a_majority() {
     world.until(ms(15_000), "a warning", has_opened_in_doubt);
 }
 
+#[test]
+fn one_verdict_that_cannot_be_read_keeps_the_master_parked() {
+    let mut world = boot_all([(9, 100, &[]); 3]);
+    (world.clients.refusing).insert(sentinel(2), Response::Unsupported);
+    world.cut.insert((sentinel(2), server(1)));
+    assert_held(&mut world);
+    assert_eq!(edit(&mut world, 1).master, Some(parking()));
+}
+
 /// The last sentinel and the standby were cut off before a rewrite made the master's files shorter.
 #[test]
 fn a_rewrite_that_one_sentinel_has_missed_proves_nothing() {
