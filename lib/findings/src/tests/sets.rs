@@ -200,7 +200,6 @@ fn a_master_without_members_that_one_sentinel_reaches_is_not_to_be_replaced() {
     assert!(product.advises_force());
 }
 
-
 #[test]
 fn a_denied_command_of_the_order_fence_is_a_warning_that_names_the_right() {
     let (mut at_sentinel, mut at_dashboard) = (Product::with_set(), Product::with_set());
