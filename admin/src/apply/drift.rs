@@ -121,7 +121,7 @@ mod tests {
     fn a_proxy_must_have_the_users_and_the_settings_of_the_folder() {
         for (wanted, file, reported, is_noted) in [
             (Some("a"), "f", Some("a"), Some(false)),
-            (Some("a"), "f", None, Some(true)),
+            (Some("a"), "f", None, None),
             (Some("a"), "f", Some("b"), None),
             (Some("a"), "", None, None),
             (None, "f", Some("b"), Some(true)),

@@ -350,7 +350,7 @@ fn each_host_gets_only_its_files_and_none_of_them_vanishes_unnoticed() {
         let bundle = text(folder, &format!("192.0.2.{host}.tar"));
         let found = secrets.into_iter().filter(|it| bundle.contains(it));
         assert_eq!(Vec::from_iter(found).join(" ").replace("of-", ""), expected);
-        assert!(bundle.contains("\"format\": 2"));
+        assert!(bundle.contains("\"format\": 3"));
     }
     let public = text(folder, "cluster.toml") + &text(folder, "state.json");
     assert!(secrets.iter().all(|it| !public.contains(it)) && public.contains("s3://a/b"));

@@ -1,8 +1,8 @@
 //! Replaces a file atomically and durably.
 
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use tempfile::NamedTempFile;
@@ -28,11 +28,17 @@ pub fn replace(
         path.file_name().unwrap_or_default().to_owned(),
     );
     prefix.push(".");
-    let mut builder = tempfile::Builder::new();
-    builder
+    // `tempfile_in` would add the random name to an error, so that no two errors were equal.
+    let create = |path: &Path| {
+        File::options()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(path)
+    };
+    let new = tempfile::Builder::new()
         .prefix(&prefix)
-        .permissions(Permissions::from_mode(mode));
-    let new = builder.tempfile_in(folder)?;
+        .make_in(folder, create)?;
     new.as_file().write_all(content)?;
     prepare(&new)?;
     new.as_file().sync_all()?;
@@ -49,6 +55,7 @@ pub fn folder_of(path: &Path) -> &Path {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
 

@@ -75,13 +75,10 @@ fn defaults() -> BTreeMap<String, String> {
         let (key, _) = line.strip_prefix("    ")?.split_once(": ")?;
         (!key.starts_with(' ')).then(|| key.to_owned())
     });
-    // The keys of these two fields are serialized without them.
-    let fields = fields.filter(|key| !["tls", "proxy_tls"].contains(&key.as_str()));
-    let others = [
-        "tls_key_file_pass",
-        "proxy_sentinel_auth",
-        "product_auth_previous",
-    ];
+    // The keys of these fields are serialized without them.
+    let fields =
+        fields.filter(|key| !["tls", "proxy_tls", "proxy_sentinel"].contains(&key.as_str()));
+    let others = ["tls_key_file_pass", "proxy_sentinel_auth"];
     let secrets = fields.chain(others.map(str::to_owned));
     let mut all: BTreeMap<_, _> = secrets.map(|key| (key, "\"\"".to_owned())).collect();
     let shown = serialized.as_object().unwrap().iter();

@@ -29,7 +29,7 @@ const SAFEGUARDS: [(Sabotage, Rule, u64); 8] = [
     (Sabotage::NeverEmpty, Rule::LastCopy, 2),
     (Sabotage::UnannouncedLeases, Rule::OneWriter, 21),
     (Sabotage::NoPatience, Rule::EarlyPromotion, 18),
-    (Sabotage::AnySourceEpoch, Rule::LostWrite, 21),
+    (Sabotage::AnySourceEpoch, Rule::LostWrite, 1),
     (Sabotage::HideLosses, Rule::SilentLoss, 1),
 ];
 
