@@ -3,7 +3,7 @@
 //! The pure state machine in `codis-sentinel-proto` makes all decisions. This crate provides its
 //! I/O: configuration ([`conf`]), durable state ([`state`]), connections ([`links`]), the command
 //! port ([`port`]) with its users ([`acl`]), subscribers ([`pubsub`]), scripts ([`scripts`]), TLS
-//! ([`tls`]) and the log ([`log`]). One task, the event loop in [`node`], owns the machine and
+//! (`tls`) and the log ([`log`]). One task, the event loop in [`node`], owns the machine and
 //! executes its effects.
 
 mod acl;
