@@ -208,9 +208,10 @@ pub(crate) fn advice(path: &str, keys: &BTreeSet<String>) -> String {
         }
         "maxmemory" => Some("set maxmemory in [cluster] of cluster.toml".to_owned()),
         "CODIS_SERVER_PROGRAM" => Some("set `program` in [server] of cluster.toml".to_owned()),
-        _ if key.starts_with("CODIS_") || key == "sentinel sentinel-pass" => {
-            Some(format!("delete {key}, because the bundle sets it"))
-        }
+        "CODIS_ADMIN_AUTH"
+        | "CODIS_PRODUCT_AUTH"
+        | "CODIS_DASHBOARD"
+        | "sentinel sentinel-pass" => Some(format!("delete {key}, because the bundle sets it")),
         _ if key.starts_with("AWS_") => Some(format!("put {key} into bucket.env in the folder")),
         _ if key.is_empty() || table.is_empty() => None,
         _ => Some(format!("move {key} into [{table}] of cluster.toml")),
