@@ -95,8 +95,7 @@ impl SentinelSync {
         let mut wanted = wanted(context, cluster).await?;
         add_polled(context, cluster, &mut wanted);
         let mut peer = connect(&self.addr, settings).await?;
-        self.refuse_stock(context, audit, &mut peer).await?;
-        let mut seen = self.examine(context, &mut peer).await?;
+        let mut seen = self.examine(context, audit, &mut peer).await?;
         let newer;
         let (mut cluster, mut held) = (cluster, BTreeMap::new());
         if wanted.iter().any(|one| !seen.contains_key(&one.name)) {
@@ -154,9 +153,12 @@ impl SentinelSync {
     async fn examine(
         &mut self,
         context: &Context,
+        audit: &Audit,
         peer: &mut Peer,
     ) -> Result<BTreeMap<String, Fields>, Error> {
         let info = peer.info().await?;
+        let release = Release::of_sentinel(&info);
+        self.refuse_stock(context, audit, release).await?;
         let run_id = info.get("run_id").map_or("", String::as_str);
         self.list.handle_connected(run_id);
         let seen = monitors(&context.settings, peer).await?;
@@ -173,9 +175,8 @@ impl SentinelSync {
         &self,
         context: &Context,
         audit: &Audit,
-        peer: &mut Peer,
+        release: Release,
     ) -> Result<(), Error> {
-        let release = Release::of_sentinel(&peer.info().await?);
         if release == Release::Foreign
             && let Err(why) = crate::peers::write_ack::check_sentinel(context, &self.addr, release)
         {
