@@ -52,6 +52,8 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 /// How long `--reload` waits for a new leader after a restore has ended the previous term.
 const NEW_TERM_MAX: Duration = Duration::from_secs(15);
 const NEW_TERM_POLL: Duration = Duration::from_millis(100);
+/// A standby dashboard has taken over after this time.
+pub(crate) const LEADS_AFTER: Duration = Duration::from_secs(25);
 
 /// The dashboards of one product, at least one of which has answered and accepted our `xauth`.
 ///

@@ -20,7 +20,7 @@ use codis_core::addr::host_of;
 use codis_core::api::Status;
 use codis_runtime::peer::{self, Login};
 use jiff::Timestamp;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::api::{Api, Kind};
 use self::decide::Next;
@@ -30,8 +30,8 @@ use crate::apply::file::{self, Description};
 use crate::apply::plan::Permits;
 use crate::apply::{Run, Waiting, lines, note_line};
 use crate::command::RollOut;
-use crate::dashboard::Dashboard;
-use crate::dashboard::releases::TooOld;
+use crate::dashboard::releases::refuse_too_old;
+use crate::dashboard::{Dashboard, LEADS_AFTER};
 use crate::output::{self, Answer};
 use crate::verbose_client::VerboseClient;
 
@@ -40,6 +40,7 @@ const STATUS_MAX: Duration = Duration::from_secs(15);
 /// A tool creates the pods of a revision at most this long before its job.
 const REVISION_SPAN: Duration = Duration::from_secs(60);
 const MATCHES: &str = "the pods and the product match the revision";
+const SILENT: &str = "the dashboard does not answer";
 const PRIORITY: &str = "replica-priority";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The annotation of each set that names its Helm release and its chart, as `RELEASE/PATH`.
@@ -149,19 +150,34 @@ impl Job<'_> {
         Dashboard::connect(self.client.clone(), self.addrs.clone()).await
     }
 
-    /// An upgrade may have to repair the dashboards, or start a cluster that was stopped for it.
+    /// Waits for a leader only as long as a takeover lasts, because an upgrade may have to repair
+    /// the dashboards.
     async fn check_releases(&self) -> anyhow::Result<()> {
-        let checked = async { self.dashboard().await?.check_releases().await };
-        match timeout(STATUS_MAX, checked).await {
-            Ok(Err(error)) if error.is::<TooOld>() => Err(error),
-            _ => Ok(()),
+        let release = self.retry(async || self.release().await).await?;
+        let dashboards = release.sets.get("dashboard");
+        if dashboards.is_none_or(|it| it.pods.is_empty()) {
+            return Ok(());
+        }
+        let deadline = Instant::now() + LEADS_AFTER;
+        loop {
+            let checked = async { self.dashboard().await?.check_releases().await };
+            let checked = timeout(STATUS_MAX, checked).await;
+            match refuse_too_old(checked.context(SILENT).flatten())? {
+                Ok(()) => return Ok(()),
+                Err(_) if Instant::now() < deadline => sleep(PERIOD).await,
+                Err(error) => {
+                    let warning = format!("warning: the running versions are unknown: {error:#}");
+                    output::note(&note_line(&warning));
+                    return Ok(());
+                }
+            }
         }
     }
 
     async fn status(&self) -> anyhow::Result<Status> {
         let status = async { self.dashboard().await?.status().await };
         let status = timeout(STATUS_MAX, status).await;
-        status.context("the dashboard does not answer")?
+        status.context(SILENT)?
     }
 
     fn applying<'a>(&self, dashboard: &'a Dashboard, wanted: &'a Description) -> Run<'a> {

@@ -17,10 +17,19 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// A cluster in which these programs are older than the last release.
 #[derive(Debug, thiserror::Error)]
 #[error("too old for a rolling upgrade: {}; {UPGRADE_ADVICE}", .0.join(", "))]
-pub(crate) struct TooOld(Vec<String>);
+struct TooOld(Vec<String>);
+
+/// Fails if an attempt has found a program that is too old. No later attempt may overrule that.
+pub(crate) fn refuse_too_old<T>(attempt: anyhow::Result<T>) -> anyhow::Result<anyhow::Result<T>> {
+    match attempt {
+        Err(error) if error.is::<TooOld>() => Err(error),
+        other => Ok(other),
+    }
+}
 
 impl Dashboard {
-    /// Fails with [`TooOld`] if such a dashboard, proxy or sentinel answers.
+    /// Fails if such a dashboard, proxy or sentinel answers, or if the versions cannot be read.
+    /// [`refuse_too_old`] distinguishes the two.
     pub(crate) async fn check_releases(&self) -> anyhow::Result<()> {
         let overview = self.get_path::<Overview>("/topom").await;
         let overview = overview.context("cannot read the versions of the programs")?;

@@ -33,7 +33,7 @@ use crate::apply::step::Step;
 use crate::apply::{self, Waiting};
 use crate::command::{Common, Deploy, Format};
 use crate::dashboard::Dashboard;
-use crate::dashboard::releases::TooOld;
+use crate::dashboard::releases::refuse_too_old;
 use crate::output::{self, Answer, note, printable};
 
 /// How long another run may take to end, or a dashboard to lead, before the first change.
@@ -200,9 +200,8 @@ impl<'a> Run<'a> {
         let (mut waiting, cluster) = (Waiting::new(None), self.content.layout.cluster.clone());
         let deadline = waiting.deadline(START_MAX);
         let running = loop {
-            match Running::ask(&cluster, &self.password, self.common).await {
+            match refuse_too_old(Running::ask(&cluster, &self.password, self.common).await)? {
                 Ok((running, _)) => break running,
-Err(error) if error.is::<TooOld>() => return Err(error),
                 Err(error) => waiting.pause(deadline, &[format!("{error:#}")]).await.context(
                     "this machine must reach a leading dashboard. To repair the cluster without \
                      one, run `join` and `restart --force` on the hosts",

@@ -41,7 +41,7 @@ use super::{files, rotation};
 use crate::apply::cluster::Role;
 use crate::command::{Common, Join};
 use crate::dashboard::Dashboard;
-use crate::dashboard::releases::TooOld;
+use crate::dashboard::releases::refuse_too_old;
 use crate::output::Answer;
 
 pub(crate) const BUSY: &str = "another `join` or `restart` is running on this host";
@@ -167,13 +167,10 @@ impl Plan {
             if !self.survey.record.files.contains_key(former::PROXY_FILE) {
                 peers::check_users(bundle, common).await?;
             }
-            match Running::ask(&bundle.layout.cluster, password, common).await {
-                Ok((running, dashboard)) => {
-                    decide::check_stored(bundle, running.description.as_deref())?;
-                    (in_use, self.dashboard) = (running.in_use, Some(dashboard));
-                }
-                Err(error) if error.is::<TooOld>() => return Err(error),
-                Err(_) => {}
+            let asked = Running::ask(&bundle.layout.cluster, password, common).await;
+            if let Ok((running, dashboard)) = refuse_too_old(asked)? {
+                decide::check_stored(bundle, running.description.as_deref())?;
+                (in_use, self.dashboard) = (running.in_use, Some(dashboard));
             }
         }
         self.former = Former::of(

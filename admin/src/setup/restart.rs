@@ -5,6 +5,7 @@ mod copies;
 pub(crate) mod decide;
 mod receipt;
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -26,15 +27,13 @@ use super::secrets::Secret;
 use crate::apply::cluster::{ETCD_PORT, Host, Role};
 use crate::apply::{Waiting, note_line};
 use crate::command::{Common, Restart};
-use crate::dashboard::Dashboard;
-use crate::dashboard::releases::TooOld;
+use crate::dashboard::releases::refuse_too_old;
+use crate::dashboard::{Dashboard, LEADS_AFTER};
 use crate::output::{Answer, note};
 use crate::spare::Kind;
 
 /// The dashboard has polled each process again after this time.
 const POLLED_AFTER: Duration = Duration::from_millis(2500);
-/// A standby dashboard has taken over after this time.
-const LEADS_AFTER: Duration = Duration::from_secs(25);
 /// How long an interrupted run still waits for the process that it has stopped.
 const GRACE: Duration = Duration::from_secs(30);
 const INTERRUPTED: &str = "the command was interrupted";
@@ -57,6 +56,8 @@ struct Step<'a> {
     survey: Survey,
     password: String,
     interruption: CancellationToken,
+    /// No dashboard has shown yet that the running versions allow a rolling upgrade.
+    must_check_releases: Cell<bool>,
 }
 
 pub(crate) async fn run(command: &Restart, common: &Common) -> anyhow::Result<Answer> {
@@ -64,16 +65,16 @@ pub(crate) async fn run(command: &Restart, common: &Common) -> anyhow::Result<An
     let mut step = Step::new(command, common).context(UNCHANGED)?;
     let mut report = Report::default();
     let mut due = step.due().context(UNCHANGED)?;
-    if !command.force && !due.is_empty() {
-        step.check_releases().await.context(UNCHANGED)?;
-    }
-    while !command.dry_run && !due.is_empty() {
-        let view = step.view().await.ok();
+    while !due.is_empty() {
+        let view = match refuse_too_old(step.view().await) {
+            Err(error) if report.restarted.is_empty() => return Err(error.context(UNCHANGED)),
+            view => view?.ok(),
+        };
         let members = due
             .iter()
             .map(|it| Member::of(&step.survey.bundle.host, it, view.as_ref()));
         let Some(next) = decide::first(members, view.as_ref())
-            .filter(|it| command.up_to.is_none_or(|last| it.kind <= last))
+            .filter(|it| !command.dry_run && command.up_to.is_none_or(|last| it.kind <= last))
         else {
             break;
         };
@@ -165,6 +166,7 @@ impl<'a> Step<'a> {
             survey,
             password: password.unwrap_or_default(),
             interruption: interruption(command.attached)?,
+            must_check_releases: Cell::new(!command.force),
         })
     }
 
@@ -194,17 +196,14 @@ impl<'a> Step<'a> {
         .await
     }
 
-    /// Without a dashboard, each restart waits for one.
-    async fn check_releases(&self) -> anyhow::Result<()> {
-        let checked = async { self.dashboard().await?.check_releases().await };
-        match checked.await {
-            Err(error) if error.is::<TooOld>() => Err(error),
-            _ => Ok(()),
-        }
-    }
-
+    /// Returns no view of a cluster that is too old, so none permits a restart there.
     async fn view(&self) -> anyhow::Result<View> {
-        View::read(&self.dashboard().await?).await
+        let dashboard = self.dashboard().await?;
+        if self.must_check_releases.get() {
+            dashboard.check_releases().await?;
+            self.must_check_releases.set(false);
+        }
+        View::read(&dashboard).await
     }
 
     fn waiting(&self) -> Waiting {
@@ -276,7 +275,7 @@ impl<'a> Step<'a> {
             }
             // This can take seconds, so the view follows it.
             lock.check().await?;
-            let view = self.view().await.map_err(|it| format!("{it:#}"));
+            let view = refuse_too_old(self.view().await)?.map_err(|it| format!("{it:#}"));
             let view = view.as_ref().map_err(String::as_str);
             viewed = view.map_or(viewed, |_| Instant::now());
             let member = Member::of(&self.survey.bundle.host, unit, view.ok());

@@ -11,7 +11,7 @@ use crate::apply::observe;
 use crate::changes::Changes;
 use crate::command::{Common, Init};
 use crate::dashboard::Dashboard;
-use crate::dashboard::releases::TooOld;
+use crate::dashboard::releases::refuse_too_old;
 use crate::dashboard::sharding::require_clean;
 use crate::setup::content::Content;
 use crate::setup::folder::Folder;
@@ -35,10 +35,7 @@ pub(crate) async fn run(
     // `check_trust` needs the folder's own certificate.
     let password = folder.log_in_with(folder.file(Secret::TlsIdentity))?;
     let cluster = &before.layout.cluster;
-    let asked = match Running::ask(cluster, &password, common).await {
-        Err(error) if error.is::<TooOld>() => return Err(error),
-        asked => asked,
-    };
+    let asked = refuse_too_old(Running::ask(cluster, &password, common).await)?;
     match asked.as_ref().map(|(running, _)| &running.description) {
         Ok(Some(stored)) => {
             after.follow(folder, &stored.revision)?;
