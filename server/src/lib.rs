@@ -15,6 +15,7 @@ mod companion;
 mod data;
 pub mod decide;
 mod default_user;
+mod encodings;
 mod endpoint;
 mod followers;
 mod identity;

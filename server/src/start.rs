@@ -133,6 +133,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let budget = crate::memory::budget()?;
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
     crate::default_user::check_not_open(&operator, &dir)?;
+    crate::encodings::check(&operator, &dir)?;
     let (state, lock) = open_state(&dir, &operator)?;
     let data_lock = owner::lock_data(&operator, &dir, state.is_appending(&operator))?;
     let permit = dir.join(START_EMPTY);

@@ -105,3 +105,15 @@ async fn an_empty_acl_file_opens_no_port() {
         assert!(has_run || output.contains(STARTED), "{line}: {output}");
     }
 }
+
+#[codis_bed::test]
+async fn an_acl_file_that_redis_would_read_as_empty_opens_no_port() {
+    let place = Place::new();
+    let users = "user default on >§ ~* &* +@all\r\n";
+    place.write("server.conf", "port BUSY\naclfile users.acl\n");
+    place.write("users.acl", &format!("\0{users}"));
+    place.refused(SERVER, &[], "save it as UTF-8").await;
+    place.write("users.acl", users);
+    let (has_run, output) = place.run(SERVER, &[]).await;
+    assert!(has_run || output.contains(STARTED), "{output}");
+}
