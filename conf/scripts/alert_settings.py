@@ -189,7 +189,19 @@ def check(settings):
         if len(good) < len(urls) or (len(urls) > 1 and key != "alertmanager_url"):
             problems.append(f"{key} must be a URL such as http://HOST:PORT/PATH or https://HOST")
         settings[key] = good if key == "alertmanager_url" else "".join(good[:1])
+    for key in ("ca_file", "sentinel_cert_file", "sentinel_key_file"):
+        if is_wide(settings[key]):
+            problems.append(f"{key} is in UTF-16 or no text: save it as UTF-8")
     return problems
+
+
+def is_wide(path: str) -> bool:
+    """True if a file begins like UTF-16. OpenSSL does not name that cause, but it names the others."""
+    try:
+        with open(path, "rb") as file:
+            return b"\0" in file.read(4)
+    except OSError:
+        return False
 
 
 def inherit_tls(settings: "dict[str, str]") -> None:

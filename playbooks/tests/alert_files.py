@@ -47,6 +47,14 @@ class AlertFiles(unittest.TestCase):
             self.settings.write_bytes(mark + TEXT.encode("cp1252"))
             self.expect_refusal(f"{self.settings} is not valid UTF-8 in line 2")
 
+    def test_certificates_in_utf_16_are_refused(self) -> None:
+        authorities = self.settings.with_name("ca.pem")
+        self.settings.write_text(f"{TEXT}\nca_file = {authorities}\n", encoding="utf-8")
+        for encoding in WIDE:
+            with self.subTest(encoding):
+                authorities.write_text("-----BEGIN CERTIFICATE-----\n", encoding=encoding)
+                self.expect_refusal("ca_file is in UTF-16 or no text")
+
     def test_other_encodings_of_the_password_are_refused(self) -> None:
         for encoding in WIDE:
             with self.subTest(encoding):
