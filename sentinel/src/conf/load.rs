@@ -46,7 +46,10 @@ impl fmt::Display for Problems {
                 reason,
             } = problem;
             let (text, reason) = redact(text, reason);
-            writeln!(f, "{origin}, at line {line}\n>>> '{text}'\n{reason}")?;
+            match line {
+                0 if text.is_empty() => writeln!(f, "{origin}: {reason}")?,
+                _ => writeln!(f, "{origin}, at line {line}\n>>> '{text}'\n{reason}")?,
+            }
         }
         Ok(())
     }
