@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use codis_core::description::Revision;
 use codis_core::server_settings::Values;
 use codis_core::units::ByteSize;
-use codis_runtime::config::{Text, read_text};
+use codis_runtime::config::{Text, TextError, read_text};
 use codis_runtime::peer::Login;
 use serde::{Deserialize, Serialize};
 
@@ -160,7 +160,13 @@ impl Folder {
 
     fn read(&self, secret: Secret, to: &mut Secrets) -> anyhow::Result<()> {
         let file = self.file(secret);
-        let text = read_text(&file).map_err(anyhow::Error::from);
+        let text = match read_text(&file) {
+            // These have their own advice.
+            Err(error @ (TextError::Zeros | TextError::Encoding(_))) => {
+                anyhow::bail!("cannot use {}: {error}; or {RESTORE}", file.display())
+            }
+            text => text.map_err(anyhow::Error::from),
+        };
         let read = text.and_then(|text| to.insert(secret, &text));
         let advice = match secret {
             Secret::Rotated(_, Stage::Next) => "correct it, or delete it if no host has it yet",
