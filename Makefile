@@ -1,8 +1,8 @@
 # Thin names over cargo, scripts/ and codis-drill.
 
 DRILL = target/release/codis-drill
-# With huge pages the compiler is a few percent faster.
-HUGE_PAGES = MALLOC_CONF=thp:always,metadata_thp:always
+# The compiler is a few percent faster with huge pages that its threads share and keep.
+HUGE_PAGES = MALLOC_CONF=thp:always,metadata_thp:always,narenas:1,dirty_decay_ms:-1
 
 PREFIX ?= /usr/local
 kills: SEEDS ?= $(shell seq 20)
