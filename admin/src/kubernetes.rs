@@ -30,7 +30,7 @@ use crate::apply::file::{self, Description};
 use crate::apply::plan::Permits;
 use crate::apply::{Run, Waiting, lines, note_line};
 use crate::command::RollOut;
-use crate::dashboard::releases::refuse_too_old;
+use crate::dashboard::releases::TooOld;
 use crate::dashboard::{Dashboard, LEADS_AFTER};
 use crate::output::{self, Answer};
 use crate::verbose_client::VerboseClient;
@@ -160,10 +160,9 @@ impl Job<'_> {
         }
         let deadline = Instant::now() + LEADS_AFTER;
         loop {
-            let checked = async { self.dashboard().await?.check_releases().await };
-            let checked = timeout(STATUS_MAX, checked).await;
-            match refuse_too_old(checked.context(SILENT).flatten())? {
-                Ok(()) => return Ok(()),
+            let found = async { self.dashboard().await?.old_programs().await };
+            match timeout(STATUS_MAX, found).await.context(SILENT).flatten() {
+                Ok(found) => return Ok(TooOld::refuse(found)?),
                 Err(_) if Instant::now() < deadline => sleep(PERIOD).await,
                 Err(error) => {
                     let warning = format!("warning: the running versions are unknown: {error:#}");

@@ -17,6 +17,7 @@ mod join;
 mod layout;
 mod lock;
 mod prometheus;
+mod releases;
 mod restart;
 mod rotation;
 mod running;

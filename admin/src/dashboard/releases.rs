@@ -10,6 +10,7 @@ use codis_core::release::{Release, UPGRADE_ADVICE};
 use futures_util::future::join_all;
 
 use super::Dashboard;
+use crate::verbose_client::VerboseClient;
 
 /// How long each of the other dashboards may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
@@ -17,48 +18,46 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// A cluster in which these programs are older than the last release.
 #[derive(Debug, thiserror::Error)]
 #[error("too old for a rolling upgrade: {}; {UPGRADE_ADVICE}", .0.join(", "))]
-struct TooOld(Vec<String>);
+pub(crate) struct TooOld(Vec<String>);
 
-/// Fails if an attempt has found a program that is too old. No later attempt may overrule that.
-pub(crate) fn refuse_too_old<T>(attempt: anyhow::Result<T>) -> anyhow::Result<anyhow::Result<T>> {
-    match attempt {
-        Err(error) if error.is::<TooOld>() => Err(error),
-        other => Ok(other),
+impl TooOld {
+    pub(crate) fn refuse(programs: Vec<String>) -> Result<(), Self> {
+        match programs.is_empty() {
+            true => Ok(()),
+            false => Err(Self(programs)),
+        }
     }
 }
 
 impl Dashboard {
-    /// Fails if such a dashboard, proxy or sentinel answers, or if the versions cannot be read.
-    /// [`refuse_too_old`] distinguishes the two.
-    pub(crate) async fn check_releases(&self) -> anyhow::Result<()> {
+    /// Names the dashboards, proxies and sentinels that are too old, and answer.
+    pub(crate) async fn old_programs(&self) -> anyhow::Result<Vec<String>> {
         let overview = self.get_path::<Overview>("/topom").await;
         let overview = overview.context("cannot read the versions of the programs")?;
-        let found = match Release::of(&overview.version) {
+        Ok(match Release::of(&overview.version) {
             Release::Foreign => Vec::new(),
             Release::TooOld => vec![format!("dashboard {}", overview.model.admin_addr)],
             Release::Current => {
                 let inventory = self.status().await?.inventory.unwrap_or_default();
-                let dashboards = self.old_dashboards(&inventory).await;
+                let addrs = BTreeSet::from_iter(self.addrs.iter().chain(&inventory.dashboards));
+                let dashboards = old_dashboards(&self.client.within(ANSWER_MAX), addrs).await;
                 [dashboards, old_members(&overview.stats, &inventory)].concat()
             }
-        };
-        match found.is_empty() {
-            true => Ok(()),
-            false => Err(TooOld(found).into()),
-        }
+        })
     }
+}
 
-    /// A standby passes `/topom` on to the leader, so only its metrics have its own version.
-    async fn old_dashboards(&self, inventory: &Inventory) -> Vec<String> {
-        let client = self.client.within(ANSWER_MAX);
-        let addrs = BTreeSet::from_iter(self.addrs.iter().chain(&inventory.dashboards));
-        let asked = addrs.into_iter().map(async |addr| {
-            let metrics = client.get_text(addr, "/metrics").await.ok()?;
-            let release = Release::of(version_in(&metrics)?);
-            (release == Release::TooOld).then(|| format!("dashboard {addr}"))
-        });
-        join_all(asked).await.into_iter().flatten().collect()
-    }
+/// A standby passes `/topom` on to the leader, so only its metrics have its own version.
+pub(crate) async fn old_dashboards(
+    client: &VerboseClient,
+    addrs: impl IntoIterator<Item = &String>,
+) -> Vec<String> {
+    let asked = addrs.into_iter().map(async |addr| {
+        let metrics = client.get_text(addr, "/metrics").await.ok()?;
+        let release = Release::of(version_in(&metrics)?);
+        (release == Release::TooOld).then(|| format!("dashboard {addr}"))
+    });
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 fn version_in(metrics: &str) -> Option<&str> {

@@ -33,7 +33,6 @@ use crate::apply::step::Step;
 use crate::apply::{self, Waiting};
 use crate::command::{Common, Deploy, Format};
 use crate::dashboard::Dashboard;
-use crate::dashboard::releases::refuse_too_old;
 use crate::output::{self, Answer, note, printable};
 
 /// How long another run may take to end, or a dashboard to lead, before the first change.
@@ -196,11 +195,13 @@ impl<'a> Run<'a> {
         if !self.content.state.is_created {
             return Ok(None);
         }
+        let (layout, secrets) = (&self.content.layout, &self.content.secrets);
+        super::releases::check(layout, secrets, &self.password, self.common).await?;
         self.take_lock().await.context("cannot lock the cluster")?;
         let (mut waiting, cluster) = (Waiting::new(None), self.content.layout.cluster.clone());
         let deadline = waiting.deadline(START_MAX);
         let running = loop {
-            match refuse_too_old(Running::ask(&cluster, &self.password, self.common).await)? {
+            match Running::ask(&cluster, &self.password, self.common).await {
                 Ok((running, _)) => break running,
                 Err(error) => waiting.pause(deadline, &[format!("{error:#}")]).await.context(
                     "this machine must reach a leading dashboard. To repair the cluster without \

@@ -41,7 +41,6 @@ use super::{files, rotation};
 use crate::apply::cluster::Role;
 use crate::command::{Common, Join};
 use crate::dashboard::Dashboard;
-use crate::dashboard::releases::refuse_too_old;
 use crate::output::Answer;
 
 pub(crate) const BUSY: &str = "another `join` or `restart` is running on this host";
@@ -136,6 +135,10 @@ impl Plan {
             .concat(),
         )?;
         let peers = Peers::new(bundle)?;
+        if !command.new {
+            let password = bundle.secrets.get(Secret::Admin).unwrap_or_default();
+            super::releases::check(&bundle.layout, &bundle.secrets, password, common).await?;
+        }
         refuse(&programs::check(
             bundle,
             installation,
@@ -168,7 +171,7 @@ impl Plan {
                 peers::check_users(bundle, common).await?;
             }
             let asked = Running::ask(&bundle.layout.cluster, password, common).await;
-            if let Ok((running, dashboard)) = refuse_too_old(asked)? {
+            if let Ok((running, dashboard)) = asked {
                 decide::check_stored(bundle, running.description.as_deref())?;
                 (in_use, self.dashboard) = (running.in_use, Some(dashboard));
             }

@@ -5,7 +5,6 @@ mod copies;
 pub(crate) mod decide;
 mod receipt;
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -27,7 +26,6 @@ use super::secrets::Secret;
 use crate::apply::cluster::{ETCD_PORT, Host, Role};
 use crate::apply::{Waiting, note_line};
 use crate::command::{Common, Restart};
-use crate::dashboard::releases::refuse_too_old;
 use crate::dashboard::{Dashboard, LEADS_AFTER};
 use crate::output::{Answer, note};
 use crate::spare::Kind;
@@ -56,8 +54,6 @@ struct Step<'a> {
     survey: Survey,
     password: String,
     interruption: CancellationToken,
-    /// No dashboard has shown yet that the running versions allow a rolling upgrade.
-    must_check_releases: Cell<bool>,
 }
 
 pub(crate) async fn run(command: &Restart, common: &Common) -> anyhow::Result<Answer> {
@@ -65,16 +61,19 @@ pub(crate) async fn run(command: &Restart, common: &Common) -> anyhow::Result<An
     let mut step = Step::new(command, common).context(UNCHANGED)?;
     let mut report = Report::default();
     let mut due = step.due().context(UNCHANGED)?;
-    while !due.is_empty() {
-        let view = match refuse_too_old(step.view().await) {
-            Err(error) if report.restarted.is_empty() => return Err(error.context(UNCHANGED)),
-            view => view?.ok(),
-        };
+    if !command.force && !due.is_empty() {
+        let bundle = &step.survey.bundle;
+        super::releases::check(&bundle.layout, &bundle.secrets, &step.password, common)
+            .await
+            .context(UNCHANGED)?;
+    }
+    while !command.dry_run && !due.is_empty() {
+        let view = step.view().await.ok();
         let members = due
             .iter()
             .map(|it| Member::of(&step.survey.bundle.host, it, view.as_ref()));
         let Some(next) = decide::first(members, view.as_ref())
-            .filter(|it| !command.dry_run && command.up_to.is_none_or(|last| it.kind <= last))
+            .filter(|it| command.up_to.is_none_or(|last| it.kind <= last))
         else {
             break;
         };
@@ -166,7 +165,6 @@ impl<'a> Step<'a> {
             survey,
             password: password.unwrap_or_default(),
             interruption: interruption(command.attached)?,
-            must_check_releases: Cell::new(!command.force),
         })
     }
 
@@ -196,14 +194,8 @@ impl<'a> Step<'a> {
         .await
     }
 
-    /// Returns no view of a cluster that is too old, so none permits a restart there.
     async fn view(&self) -> anyhow::Result<View> {
-        let dashboard = self.dashboard().await?;
-        if self.must_check_releases.get() {
-            dashboard.check_releases().await?;
-            self.must_check_releases.set(false);
-        }
-        View::read(&dashboard).await
+        View::read(&self.dashboard().await?).await
     }
 
     fn waiting(&self) -> Waiting {
@@ -275,7 +267,7 @@ impl<'a> Step<'a> {
             }
             // This can take seconds, so the view follows it.
             lock.check().await?;
-            let view = refuse_too_old(self.view().await)?.map_err(|it| format!("{it:#}"));
+            let view = self.view().await.map_err(|it| format!("{it:#}"));
             let view = view.as_ref().map_err(String::as_str);
             viewed = view.map_or(viewed, |_| Instant::now());
             let member = Member::of(&self.survey.bundle.host, unit, view.ok());

@@ -37,7 +37,6 @@ pub(crate) struct Running {
 
 impl Running {
     pub(crate) async fn read(dashboard: &Dashboard) -> anyhow::Result<Self> {
-        dashboard.check_releases().await?;
         let description = dashboard.description().await?;
         let stats = dashboard.fresh_stats().await?;
         let (state, findings) = (observe::state(&stats), stats.findings.iter().flatten());

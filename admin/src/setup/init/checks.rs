@@ -11,7 +11,6 @@ use crate::apply::observe;
 use crate::changes::Changes;
 use crate::command::{Common, Init};
 use crate::dashboard::Dashboard;
-use crate::dashboard::releases::refuse_too_old;
 use crate::dashboard::sharding::require_clean;
 use crate::setup::content::Content;
 use crate::setup::folder::Folder;
@@ -35,7 +34,8 @@ pub(crate) async fn run(
     // `check_trust` needs the folder's own certificate.
     let password = folder.log_in_with(folder.file(Secret::TlsIdentity))?;
     let cluster = &before.layout.cluster;
-    let asked = refuse_too_old(Running::ask(cluster, &password, common).await)?;
+    crate::setup::releases::check(&before.layout, &before.secrets, &password, common).await?;
+    let asked = Running::ask(cluster, &password, common).await;
     match asked.as_ref().map(|(running, _)| &running.description) {
         Ok(Some(stored)) => {
             after.follow(folder, &stored.revision)?;
