@@ -197,6 +197,9 @@ def check(settings):
 
 def is_wide(path: str) -> bool:
     """True if a file begins like UTF-16. OpenSSL does not name that cause, but it names the others."""
+    # A pipe must keep its content.
+    if not os.path.isfile(path):
+        return False
     try:
         with open(path, "rb") as file:
             return b"\0" in file.read(4)
