@@ -198,6 +198,8 @@ pub struct Judge {
     shared: Option<Dated<Shared>>,
     groups: BTreeMap<u32, Dated<(Vec<GroupServer>, Promoting)>>,
     since: BTreeMap<String, i64>,
+    /// The findings of the proxies that have not been online since a failed poll.
+    lost_proxies: BTreeSet<String>,
     requests: Requests,
     load: load::Load,
     users: users::Users,
@@ -250,6 +252,7 @@ impl Judge {
         records::withhold_advice(&mut symptoms, facts.unconfirmed);
 
         // A failed poll is never outdated, and it confirms the symptoms that it explains.
+        self.follow_lost_proxies(&mut symptoms);
         let certain = symptoms.iter().filter(|it| !it.needs_new_poll);
         let certain: BTreeSet<String> = certain.map(|it| it.finding.id.clone()).collect();
         let is_early = |symptom: &Symptom| {
@@ -348,6 +351,18 @@ impl Judge {
             let record = (group.servers.clone(), group.promoting.clone());
             let dated = Dated::update(known.remove(&group.id), record, changed);
             self.groups.insert(group.id, dated);
+        }
+    }
+
+    /// Keeps a proxy down from a failed poll until it is online. It starts offline, and an unrelated
+    /// change of the records must not hide that.
+    fn follow_lost_proxies(&mut self, symptoms: &mut [Symptom]) {
+        let known = std::mem::take(&mut self.lost_proxies);
+        for symptom in symptoms.iter_mut().filter(|it| it.code == Code::ProxyDown) {
+            symptom.needs_new_poll &= !known.contains(&symptom.finding.id);
+            if !symptom.needs_new_poll {
+                self.lost_proxies.insert(symptom.finding.id.clone());
+            }
         }
     }
 
