@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use codis_core::api::{Inventory, Overview, Stats};
 use codis_core::release::{Release, UPGRADE_ADVICE};
+use codis_runtime::http::ClientError;
 use futures_util::future::join_all;
 
 use super::Dashboard;
@@ -47,17 +48,24 @@ impl Dashboard {
     }
 }
 
-/// A standby passes `/topom` on to the leader, so only its metrics have its own version.
-pub(crate) async fn old_dashboards(
+async fn old_dashboards(
     client: &VerboseClient,
     addrs: impl IntoIterator<Item = &String>,
 ) -> Vec<String> {
     let asked = addrs.into_iter().map(async |addr| {
-        let metrics = client.get_text(addr, "/metrics").await.ok()?;
-        let release = Release::of(version_in(&metrics)?);
+        let release = of_dashboard(client, addr).await.ok()?;
         (release == Release::TooOld).then(|| format!("dashboard {addr}"))
     });
     join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// A standby passes `/topom` on to the leader, so only its metrics have its own version.
+pub(crate) async fn of_dashboard(
+    client: &VerboseClient,
+    addr: &str,
+) -> Result<Release, ClientError> {
+    let metrics = client.get_text(addr, "/metrics").await?;
+    Ok(version_in(&metrics).map_or(Release::Foreign, Release::of))
 }
 
 fn version_in(metrics: &str) -> Option<&str> {
