@@ -18,14 +18,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::conf::rewrite::Form;
 use crate::log::Log;
 use crate::state::Store;
 
 /// The file name in a state directory.
 const STATE_DIR_FILE: &str = "sentinel-history.jsonl";
-/// Without a state directory, the suffix added to the config file's name.
-const SUFFIX: &str = ".history";
+/// Without a state directory, the extension added to the config file's name.
+const EXTENSION: &str = "history";
 /// The most records that are kept per master, and in total.
 const NAME_MAX: usize = 32;
 const ALL_MAX: usize = 256;
@@ -60,14 +59,7 @@ enum Job {
 
 /// Returns the path of the history file for a state file.
 pub(crate) fn path_beside(store: &Store) -> PathBuf {
-    match store.form {
-        Form::State => store.path.with_file_name(STATE_DIR_FILE),
-        Form::Operator => {
-            let mut path = store.path.clone().into_os_string();
-            path.push(SUFFIX);
-            path.into()
-        }
-    }
+    store.beside(STATE_DIR_FILE, EXTENSION)
 }
 
 impl History {

@@ -8,6 +8,7 @@
 
 mod acl;
 mod args;
+mod checkpoints;
 mod conf;
 pub mod fuzzing;
 mod history;

@@ -78,6 +78,7 @@ enum News {
     Activity,
     HostProbed(TcpAcks),
     Hello(codis_sentinel_proto::hello::Hello),
+    Checkpoint(codis_core::identity::Announcement),
 }
 
 /// A connection task's handle for sending reports.
@@ -328,6 +329,7 @@ impl Links {
                 acks,
             },
             News::Hello(hello) => Input::Hello(hello),
+            News::Checkpoint(announced) => Input::Checkpoint { link, announced },
         })
     }
 

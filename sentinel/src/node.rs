@@ -15,6 +15,7 @@ use codis_sentinel_proto::{Input, Machine, Reply};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use crate::checkpoints::Checkpoints;
 use crate::conf::Globals;
 use crate::conf::rewrite::Written;
 use crate::history::History;
@@ -79,6 +80,7 @@ pub(crate) struct Parts {
     pub writer: Writer,
     /// The last failovers.
     pub history: History,
+    pub checkpoints: Checkpoints,
     /// The results of state writes.
     pub persisted: mpsc::Receiver<Persisted>,
     /// Resolves host names.
@@ -108,6 +110,7 @@ pub(crate) struct Node {
     tls_log: TlsLog,
     writer: Writer,
     history: History,
+    checkpoints: Checkpoints,
     resolver: Resolver,
     shared: Arc<Shared>,
     process: Process,
@@ -169,6 +172,7 @@ pub(crate) async fn run(parts: Parts) -> End {
         tls: parts.tls,
         writer: parts.writer,
         history: parts.history,
+        checkpoints: parts.checkpoints,
         resolver: parts.resolver,
         shared: parts.shared,
         process: parts.process,
@@ -210,6 +214,7 @@ impl Node {
             self.machine.set_wall_clock(self.now(), wall);
             self.execute_effects();
             self.take_deferred();
+            self.checkpoints.save(&self.machine).await;
             for event in self.scripts.advance() {
                 self.emit_event(&event);
             }

@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::acl::{self, DeclarationError, Users};
 use crate::args::{self, Arguments, HELP, Invocation};
+use crate::checkpoints::Checkpoints;
 use crate::conf::load::Problems;
 use crate::conf::rewrite::{Line, Written};
 use crate::conf::{Config, Globals, Server};
@@ -292,7 +293,8 @@ async fn serve(start: Start) -> Result<End, Error> {
     let known = resolver.resolve_all(&config.hosts(), &mut names).await;
     let origin = codis_runtime::beat::origin();
     let now = Time::from_origin(origin.elapsed());
-    let machine = machine(now, &config, start.default_script, myid, &known)?;
+    let mut machine = machine(now, &config, start.default_script, myid, &known)?;
+    let checkpoints = Checkpoints::restore(&start.store, &mut machine, &log);
     let (calls, call_receiver) = mpsc::channel(REQUESTS_LEN);
     let shared = Arc::new(shared(&config, start.endpoints.users, calls, &log));
     codis_runtime::usage::probe_disk(start.store.path.with_file_name("."));
@@ -313,9 +315,8 @@ async fn serve(start: Start) -> Result<End, Error> {
     if let Some(supervisor) = start.supervisor
         && let Err(error) = supervisor.ready()
     {
-        log.warning(&format!(
-            "Cannot notify the supervisor of the start: {error}"
-        ));
+        let text = format!("Cannot notify the supervisor of the start: {error}");
+        log.warning(&text);
     }
     notify_watchdog(Arc::clone(&shared));
     let parts = Parts {
@@ -328,6 +329,7 @@ async fn serve(start: Start) -> Result<End, Error> {
         written,
         writer,
         history,
+        checkpoints,
         persisted,
         resolver,
         names,

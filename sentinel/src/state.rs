@@ -47,6 +47,15 @@ impl Store {
         Self::new(path.to_owned(), Form::Operator, path)
     }
 
+    /// Returns the path of a further file: `name` in a state directory, and otherwise that of the
+    /// operator's file with another `extension` added.
+    pub(crate) fn beside(&self, name: &str, extension: &str) -> PathBuf {
+        match self.form {
+            Form::State => self.path.with_file_name(name),
+            Form::Operator => self.path.with_added_extension(extension),
+        }
+    }
+
     /// Opens a state directory, creating it if needed.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! The small process that runs beside the server. It preserves the data files, keeps a reserve
-//! of disk space, reports the free memory and the state of the disk, loads renewed certificates,
-//! and carries out a stop.
+//! of disk space, stores checkpoints, reports the free memory and the state of the disk, loads
+//! renewed certificates, and carries out a stop.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -20,6 +20,7 @@ use nix::sys::signal::{SigSet, Signal::SIGHUP};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::time::sleep;
 
+use crate::checkpoints::Keeper;
 use crate::data::{self, DataFiles};
 use crate::identity::Identity;
 use crate::local::Local;
@@ -27,7 +28,7 @@ use crate::memory;
 use crate::operator::Operator;
 use crate::reserve::Guard;
 use crate::seal::SealFile;
-use crate::start::{block_on, stop_wait, tls_options};
+use crate::start::{SENTINELS, block_on, stop_wait, tls_options, variable};
 use crate::state::State;
 use crate::stopper::{self, Stopper};
 use crate::tls::Directives;
@@ -60,7 +61,8 @@ pub(crate) fn spawn(
         let mut command = Command::new(env::current_exe()?);
         command.arg(FLAG).arg(std::process::id().to_string());
         let is_needed = |name: &str| {
-            name.starts_with("CODIS_TLS_") || ["CODIS_STOP_WAIT", memory::BUDGET].contains(&name)
+            let others = ["CODIS_STOP_WAIT", SENTINELS, memory::BUDGET];
+            name.starts_with("CODIS_TLS_") || others.contains(&name)
         };
         let variables = env::vars_os().filter(|it| it.0.to_str().is_some_and(is_needed));
         command.arg(state_dir).env_clear().envs(variables);
@@ -101,6 +103,8 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
             thread::Builder::new()
                 .spawn_scoped(scope, || block_on(settings.report_resources(pid)))?;
             thread::Builder::new().spawn_scoped(scope, || block_on(settings.guard_disk(pid)))?;
+            thread::Builder::new()
+                .spawn_scoped(scope, || block_on(settings.keep_checkpoints(pid)))?;
             let renew = async {
                 renewal::run(|| settings.tls_files()).await;
                 Ok(())
@@ -305,6 +309,22 @@ impl Settings {
             is_full: &self.is_disk_full,
         };
         guard.run().await
+    }
+
+    /// Only sentinels compare the copies of a group, so a server without them needs no checkpoints.
+    async fn keep_checkpoints(&self, pid: u32) -> anyhow::Result<()> {
+        let (Some(identity), Some(_)) = (Identity::find(&self.state_dir)?, variable(SENTINELS)?)
+        else {
+            return Ok(());
+        };
+        let keeper = Keeper {
+            pid,
+            id: identity.id,
+            file: identity.checkpoints(),
+            position: &|| self.appended_files()?.position(),
+            local: &|| self.local(),
+        };
+        keeper.run().await
     }
 
     /// Names a connection after the report. Every user may do that with `HELLO`.

@@ -36,6 +36,15 @@ const EMPTY_MAX: u64 = 1024;
 const CHECKSUM: usize = 8;
 static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
+/// The end of append-only files. It only grows while a server uses them, also across rewrites.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Position {
+    /// The sequence number of the last file.
+    pub(crate) file: u64,
+    /// The size of that file.
+    pub(crate) bytes: u64,
+}
+
 /// The files that a server loads at its start.
 #[derive(Debug)]
 pub(crate) struct DataFiles {
@@ -119,6 +128,21 @@ impl DataFiles {
         let mut parts = self.parts()?;
         parts.retain(|it| it.with_extension("").extension() != Some("base".as_ref()));
         Ok(parts)
+    }
+
+    /// Returns true for append-only files, and false for a snapshot.
+    pub(crate) const fn is_appended(&self) -> bool {
+        self.is_appended
+    }
+
+    /// Returns their end, if the last one has a name such as `appendonly.aof.7.incr.aof`.
+    pub(crate) fn position(&self) -> Option<Position> {
+        let last = self.parts().ok()?.pop()?;
+        let (_, number) = last.to_str()?.strip_suffix(".incr.aof")?.rsplit_once('.')?;
+        Some(Position {
+            file: number.parse().ok()?,
+            bytes: last.metadata().ok()?.len(),
+        })
     }
 
     /// Whether the server will load any keys or commands.

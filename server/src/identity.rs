@@ -10,11 +10,12 @@ use anyhow::{Context as _, bail};
 use codis_core::fsync::SYNCED;
 use codis_core::identity::{
     Binding, CRASHED, ID_PREFIX, NO_PASSWORD, REPLACES_PREFIX, REPLICA_PREFIX, REPLICATION_RIGHTS,
-    REWRITTEN_PREFIX, Seal, ServerId, Tail, WRITTEN_PREFIX,
+    REWRITTEN_PREFIX, Reached, Seal, ServerId, Tail, WRITTEN_PREFIX,
 };
 use codis_runtime::config::read_text;
 use codis_runtime::{host, identity};
 
+use crate::checkpoints::CheckpointFile;
 use crate::operator::Operator;
 
 /// The file with the host's addresses at the last start. It also keeps backups from dropping the
@@ -70,6 +71,10 @@ impl Identity {
     fn of(state_dir: &Path, id: ServerId) -> Self {
         let dir = state_dir.join(format!("{ID_PREFIX}{id}"));
         Self { id, dir }
+    }
+
+    pub(crate) fn checkpoints(&self) -> CheckpointFile {
+        CheckpointFile::open(&self.dir)
     }
 
     /// Returns true if the host has an address that it lacked at the last start.
@@ -173,7 +178,8 @@ impl Identity {
 
     /// Replaces the directories whose names have values of this start.
     fn mark_evidence(&self, names: &[String]) -> io::Result<()> {
-        for prefix in [Seal::PREFIX, Tail::PREFIX, REWRITTEN_PREFIX, REPLICA_PREFIX] {
+        let prefixes = [Seal::PREFIX, Tail::PREFIX, REWRITTEN_PREFIX, REPLICA_PREFIX];
+        for prefix in prefixes.into_iter().chain(Reached::PREFIXES) {
             for earlier in suffixes_in::<String>(&self.dir, prefix)? {
                 fs::remove_dir(self.dir.join(format!("{prefix}{earlier}")))?;
             }

@@ -11,6 +11,7 @@
 pub mod admit;
 mod args;
 mod ask;
+mod checkpoints;
 mod companion;
 mod data;
 pub mod decide;

@@ -39,7 +39,7 @@ use crate::state::{State, parking_lines};
 use crate::tls::Directives;
 use crate::{companion, followers, owner, product, stopper};
 
-const SENTINELS: &str = "CODIS_SENTINELS";
+pub(crate) const SENTINELS: &str = "CODIS_SENTINELS";
 const SENTINEL_AUTH: &str = "CODIS_SENTINEL_AUTH";
 const SENTINEL_AUTH_USER: &str = "CODIS_SENTINEL_AUTH_USER";
 const SENTINEL_WAIT: &str = "CODIS_SENTINEL_WAIT";
@@ -185,7 +185,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     check_start(&operator, &files, &settled.role, &permit)?;
     let is_synced = identity.note_synced(last, is_outdated);
     let is_deposed = before.role == Role::Master && settled.role != Role::Master;
-    let mut evidence = evidence(&dir, &files, is_outdated || is_deposed);
+    let mut evidence = evidence((&dir, &identity), &files, is_outdated || is_deposed);
     evidence.extend(flags(&operator, is_synced, &settled).chain(rewritten(&files)));
     let file = identity.record(&state.file(), settled.replaces, last, &evidence)?;
     let memory = crate::memory::measure(std::process::id(), budget).map(|it| it.0);

@@ -1,5 +1,6 @@
 //! Faults: what can go wrong, and how a plan draws them.
 
+mod disks;
 mod draw;
 mod orders;
 mod runbook;
@@ -13,6 +14,7 @@ use codis_sentinel_proto::{Command, Effect, PingReply};
 use crate::net::Host;
 use crate::plan::{Blow, Refusal};
 
+pub(crate) use disks::{DiskFault, Restore, draw_disks};
 pub(crate) use draw::{draw, one_master_each};
 pub(crate) use orders::{Delay, Trap, draw_orders, draw_trap};
 pub(crate) use runbook::{ListStep, draw_list_change};
@@ -174,6 +176,8 @@ pub(crate) enum Fault {
         erased: Option<usize>,
         down: Duration,
     },
+    /// Something happens to the disks of a group's servers.
+    Disks { group: usize, fault: DiskFault },
     /// An operator removes a proxy by force, and registers it again some time later.
     RemoveProxy { proxy: usize, span: Duration },
 }

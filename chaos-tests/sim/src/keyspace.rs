@@ -13,6 +13,9 @@ use crate::moment::Moment;
 /// A key: its slot, the client that owns it, and its number among that client's keys in the slot.
 pub(crate) type Key = (u16, usize, u64);
 
+/// The end of a server's files: the number of their rewrites, and the commands since the last one.
+pub(crate) type Position = (u64, usize);
+
 /// One entry of the replication stream.
 #[derive(Clone, Copy, Debug)]
 struct Change {
@@ -28,12 +31,14 @@ struct Change {
 }
 
 /// The keys of one server, with their history.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Keyspace {
     keys: BTreeMap<Key, u64>,
     backlog: Vec<Change>,
-    /// The checksums of the commands in its file, since the last full sync.
+    /// The checksums of the commands in its file, since the last rewrite or full sync.
     file: Vec<u32>,
+    /// The number of those, the time of the last one, and the number of keys then.
+    base: (u64, Moment, u64),
     /// The attempt of each request whose write is a part of the keys.
     requests: BTreeMap<u64, u32>,
     /// The offset at which the backlog begins.
@@ -89,6 +94,40 @@ impl Keyspace {
     /// When its files were last written.
     pub(crate) const fn written(&self) -> Moment {
         self.written
+    }
+
+    /// When its files were last rewritten.
+    pub(crate) const fn rewritten(&self) -> Moment {
+        self.base.1
+    }
+
+    pub(crate) const fn position(&self) -> Position {
+        (self.base.0, self.file.len())
+    }
+
+    /// The size of its files. A key takes less space than a command.
+    pub(crate) const fn bytes(&self) -> u64 {
+        20 * self.base.2 + 100 * self.file.len() as u64
+    }
+
+    /// Replaces the commands in its files by the keys.
+    pub(crate) fn rewrite(&mut self, now: Moment) {
+        self.file.clear();
+        (self.base, self.written) = ((self.base.0 + 1, now, self.count()), now);
+    }
+
+    /// Replaces the disk by an `old` one, whose files may have been `touched`.
+    pub(crate) fn restore(&mut self, old: Self, touched: Option<Moment>) {
+        self.erase();
+        *self = Self {
+            had: std::mem::take(&mut self.had),
+            destroyed: std::mem::take(&mut self.destroyed),
+            backlog: Vec::new(),
+            ..old
+        };
+        if let Some(now) = touched {
+            (self.base.1, self.written) = (now, now);
+        }
     }
 
     /// The line of `INFO` by which a start shows the last commands of the file.
@@ -185,14 +224,13 @@ impl Keyspace {
 
     /// Replaces all keys by those of `master`, which is at `offset`.
     pub(crate) fn load(&mut self, now: Moment, master: &Self, offset: u64) {
-        self.written = now;
         self.receipt = master.receipt().map(|it| (it, now));
         self.keys.clear();
-        self.file.clear();
         self.requests.clone_from(&master.requests);
         for (key, value) in &master.keys {
             self.put(*key, Some(*value));
         }
+        self.rewrite(now);
         self.restart_backlog(offset);
     }
 
@@ -205,6 +243,7 @@ impl Keyspace {
     /// Undoes the changes after `synced`, which had not reached the disk when the power failed.
     pub(crate) fn lose_after(&mut self, synced: Moment) {
         self.receipt.take_if(|(_, at)| *at > synced);
+        let synced = synced.max(self.rewritten());
         while let Some(change) = self.backlog.pop_if(|change| change.at > synced) {
             self.put(change.key, change.before);
             self.file.pop();

@@ -64,6 +64,8 @@ pub(crate) enum Packet {
     Response(CommandId, Response),
     /// A message on the pub/sub connection; without a hello it only confirms the subscription.
     PubSub(Option<Hello>),
+    /// A checkpoint on that connection.
+    Checkpoint(codis_core::identity::Announcement),
 }
 
 impl Packet {
@@ -76,7 +78,7 @@ impl Packet {
             Self::Reply(_, reply) => !matches!(reply, Reply::Reconfigured(_)),
             Self::PubSub(hello) => hello.is_some(),
             Self::Syn | Self::SynAck | Self::Rst | Self::Fin => false,
-            Self::Request(..) | Self::Response(..) => false,
+            Self::Request(..) | Self::Response(..) | Self::Checkpoint(_) => false,
         }
     }
 

@@ -379,7 +379,7 @@ impl Plan {
 
     /// Whether servers have ids.
     pub(crate) fn has_ids(&self) -> bool {
-        self.reuses_addresses() || self.spares > 0
+        self.reuses_addresses() || self.spares > 0 || self.has_snapshots()
     }
 
     /// Whether other servers inherit the addresses of dead ones.

@@ -125,6 +125,9 @@ pub enum Profile {
     /// With the default settings: all hosts lose their power, also directly after a failover, a
     /// switchover or a late order. No disk is lost, so no write may be.
     Durable,
+    /// With the default settings: servers rewrite their files and lose their power, and one gets an
+    /// old snapshot of its disk.
+    Snapshots,
 }
 
 impl Profile {
@@ -217,7 +220,7 @@ impl Profile {
             Self::Orders | Self::Unfenced => weights::PAIRS,
             Self::Fence => weights::FENCE,
             Self::Behind | Self::Members => weights::BEHIND,
-            Self::Durable => weights::DURABLE,
+            Self::Durable | Self::Snapshots => weights::DURABLE,
             Self::Power | Self::Outage => weights::POWER,
             Self::Runbook | Self::Repairs => weights::RUNBOOK,
             Self::Spares => weights::SPARES,
@@ -316,6 +319,7 @@ impl Parts {
                 Profile::Unfenced,
                 Profile::Sites,
                 Profile::Durable,
+                Profile::Snapshots,
             ],
         }
     }

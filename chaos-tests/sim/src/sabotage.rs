@@ -163,6 +163,10 @@ pub enum Sabotage {
     NoKills,
     /// A leader does not see that a server is relaxed.
     NoRestore,
+    /// No server keeps checkpoints.
+    NoCheckpoints,
+    /// No start shows them, or when its files were rewritten, or that they were synced.
+    UnseenRewrites,
     /// A dashboard does not tell the sentinels which servers are in a standby zone.
     NoSites,
     /// The ages of replicas are computed as if each had the offset of its master.
@@ -173,7 +177,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 42] = [
+    pub const FIXES: [(&str, Self); 44] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("sweep-proof", Self::UnprovenSweep),
@@ -213,6 +217,8 @@ impl Sabotage {
         ("order-fence", Self::UnfencedOrders),
         ("order-kills", Self::NoKills),
         ("fsync-restore", Self::NoRestore),
+        ("checkpoints", Self::NoCheckpoints),
+        ("rewrite-marks", Self::UnseenRewrites),
         ("site-list", Self::NoSites),
         ("replica-ages", Self::LevelStandby),
         ("standby-lead", Self::HiddenStandby),

@@ -47,6 +47,7 @@ impl fmt::Display for InputLine<'_> {
             Input::PubSubActivity { link } => write!(f, "activity l{}", link.0),
             Input::HostProbed { link, acks, .. } => write!(f, "acks l{} {acks:?}", link.0),
             Input::Hello(hello) => write!(f, "hello {hello}"),
+            Input::Checkpoint { announced, .. } => announced.fmt(f),
             Input::Asked {
                 request,
                 master,

@@ -49,8 +49,9 @@ pub enum Proof {
     Seal,
     /// The copy was in the in-sync set, and has kept running.
     RunningMember,
-    /// The copy has reached an offset that the master had before, and that its files lack.
-    LostOffset,
+    /// The copy has a checkpoint of the master that the master's files lack.
+    #[serde(rename = "lost-offset")]
+    Checkpoint,
     /// The offsets of the copy and of the master, in one replication stream.
     Offsets(u64, u64),
     /// The copy has synced with the restarted master.
@@ -65,7 +66,7 @@ pub enum Hint {
     WholeFiles,
     /// The master had each write on its disk before it replied, and nothing shows an old disk.
     SyncedMaster,
-    /// One server's files were written long after the other's.
+    /// One server's files are much later than the other's, by their checkpoints or their times.
     FileTimes,
     /// The key counts of the copy and of the master.
     Keys(u64, u64),
@@ -81,13 +82,13 @@ pub enum Doubt {
     Incomparable,
     /// The copy seems to have more, but it was not in sync. The master may have deleted that since.
     Lagged,
-    /// The master has lost writes, and this standby replica has kept running.
+    /// The master has lost writes, and this replica has kept running.
     KeptRunning,
-    /// This standby replica has later commands by its tail, but much older files.
+    /// This replica has later commands by its tail, but much older files.
     Contradictory,
 }
 
-/// Whether a standby replica keeps the master parked.
+/// Whether a replica that the sentinels cannot promote keeps the master parked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Hold {
@@ -123,6 +124,9 @@ pub struct Verdict {
     /// The replicas, while the restart is being checked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<Compared>,
+    /// The master is known to have started with an old disk.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_old_disk: bool,
     /// The milliseconds since the group has continued in doubt, and the standby replicas whose
     /// order was unknown then.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -157,7 +161,10 @@ impl Order {
 
     /// Returns true if the copy seems to have more, even if that does not count against the master.
     pub const fn shows_more(self) -> bool {
-        matches!(self, Self::Newer(_) | Self::Unknown(Doubt::Lagged))
+        matches!(
+            self,
+            Self::Newer(_) | Self::Unknown(Doubt::Lagged | Doubt::KeptRunning)
+        )
     }
 }
 
@@ -190,7 +197,7 @@ impl fmt::Display for Order {
             (Reason::Proof(Proof::RunningMember), _) => {
                 "was in sync and has kept running, the master has not"
             }
-            (Reason::Proof(Proof::LostOffset), _) => "has writes that the master's files have lost",
+            (Reason::Proof(Proof::Checkpoint), _) => "has writes that the master's files have lost",
             (Reason::Proof(Proof::Synced), _) => "has already synced with the restarted master",
             (Reason::Hint(Hint::WholeFiles), true) => {
                 "has its whole append-only file, the master has not"

@@ -1,6 +1,7 @@
 //! Which server a process is, whatever its address (`docs/design/0029-identities.md`).
 
 mod binding;
+mod checkpoint;
 mod roster;
 mod seal;
 mod tail;
@@ -11,6 +12,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 pub use binding::{Binding, NO_PASSWORD, REPLICATION_RIGHTS};
+pub use checkpoint::{Announcement, Checkpoint, InvalidCheckpoint, Reached};
 pub use roster::Roster;
 pub use seal::Seal;
 pub use tail::Tail;
@@ -30,6 +32,8 @@ pub const REPLICA_PREFIX: &str = "replica-at-";
 /// The name of a directory in it, which shows that the previous run ended without a stop, and had
 /// not synced each write to the disk.
 pub const CRASHED: &str = "crashed";
+/// The name of a directory in it, which shows that this start has found no data files.
+pub const NO_FILES: &str = "no-files";
 /// The field of `INFO server` whose path has these directories.
 pub const INFO_FIELD: &str = "config_file";
 /// The start of the text of a [`Mismatch`].

@@ -27,10 +27,7 @@ pub(super) fn advise(seen: &Observed<'_>, (gid, master): (u32, &str), symptom: S
         waiting.successor.as_deref(),
     );
     let symptom = symptom.detail(waiting.describe());
-    // The master copies a promoted standby, which may be of any age. So a mere sign of later writes
-    // must not put the data of the active site at risk.
-    let is_only_copy = !seen.has_keys(master) && successor.is_none();
-    if waiting.standby.order.is_proven_newer() || is_only_copy {
+    if waiting.prefers_standby(seen.stats, master) {
         return prefers_standby(seen, (gid, master), (&standby, successor), symptom);
     }
     let symptom = symptom
@@ -57,6 +54,10 @@ fn prefers_standby(
     symptom: Symptom,
 ) -> Symptom {
     let is_silent = seen.stats.server_poll(standby).up().is_none();
+    let kind = match is_standby(seen, standby) {
+        true => "standby replica",
+        false => "replica",
+    };
     let symptom = symptom.last_resort(match successor.or_else(|| runner_up(seen, gid)) {
         Some(replica) => masters::promotion(gid, replica) + " --force",
         None if is_silent && !seen.has_keys(master) => {
@@ -67,7 +68,7 @@ fn prefers_standby(
     if is_silent {
         return symptom
             .advice(format!(
-                "If no replica takes over within seconds, the master waits for the standby replica \
+                "If no replica takes over within seconds, the master waits for the {kind} \
                  {standby}. Start that one, or repair its link. Or give up the later writes that \
                  it may have."
             ))
@@ -75,7 +76,7 @@ fn prefers_standby(
     }
     symptom
         .advice(format!(
-            "If no replica takes over within seconds, the standby replica {standby} may have \
+            "If no replica takes over within seconds, the {kind} {standby} may have \
              writes that it lacks. Compare their data. Then promote that one, or give those writes \
              up."
         ))

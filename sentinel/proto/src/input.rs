@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::identity::Announcement;
 use codis_core::in_sync::InSyncSet;
 
 use crate::hello::Hello;
@@ -48,6 +49,11 @@ pub enum Input {
     /// A hello, from a pub/sub connection or a peer's `PUBLISH`. The shell parses it with
     /// [`Hello::parse`] and drops malformed ones.
     Hello(Hello),
+    /// A checkpoint, from the link's pub/sub connection.
+    Checkpoint {
+        link: LinkId,
+        announced: Announcement,
+    },
     /// `SENTINEL IS-MASTER-DOWN-BY-ADDR` from a peer. It is answered by
     /// [`Effect::Answer`](crate::Effect::Answer) with the same `request`. The answer may wait until
     /// the vote is on disk, and is an error if that write fails.

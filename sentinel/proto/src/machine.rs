@@ -134,6 +134,13 @@ impl Machine {
                 }
             }
             Input::Hello(hello) => self.hello(&hello),
+            Input::Checkpoint { link, announced } => {
+                if let Some((id, who)) = self.server_behind(link)
+                    && let Some(master) = self.masters.get_mut(&id)
+                {
+                    master.note_checkpoint(&mut self.core, &who, announced);
+                }
+            }
             Input::Resolved { host, answers } => self.resolved(&host, &answers),
             Input::Asked {
                 request,

@@ -102,6 +102,8 @@ pub(crate) struct Master {
     pub(crate) in_sync: InSync,
     pub(crate) samples: Samples,
     pub(crate) timeline: Timeline,
+    /// The last checkpoint that a master of the group has published.
+    pub(crate) checkpoint: Option<codis_core::identity::Announcement>,
     pub(crate) witness: Witness,
     /// Until then, the client that has added this monitor may still be sending its settings.
     pub(crate) settings_due: Time,
@@ -148,6 +150,7 @@ impl Master {
             in_sync: InSync::default(),
             samples: Samples::default(),
             timeline: Timeline::default(),
+            checkpoint: None,
             obstacles: Obstacles::default(),
             published: Published::default(),
         };

@@ -7,7 +7,9 @@
 pub mod copies;
 pub mod epochs;
 pub mod fence;
+pub mod files;
 pub mod policy;
+pub mod rivals;
 pub mod seals;
 pub mod sets;
 

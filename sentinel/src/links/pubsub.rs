@@ -74,8 +74,8 @@ async fn listen(opened: Opened, target: &Target, reporter: &Reporter) -> io::Err
                     reporter.send(News::Listens { local_ip, error }).await;
                 }
                 Ok(Some(value)) => {
-                    if let Some(hello) = hello(&value, target) {
-                        reporter.send(News::Hello(hello)).await;
+                    if let Some(news) = message(&value, target) {
+                        reporter.send(news).await;
                     }
                 }
                 Ok(None) => break,
@@ -85,15 +85,19 @@ async fn listen(opened: Opened, target: &Target, reporter: &Reporter) -> io::Err
     }
 }
 
-/// Extracts the hello from a message, unless it is our own.
-fn hello(value: &Value, target: &Target) -> Option<Hello> {
+/// Extracts a checkpoint, or the hello of another sentinel.
+fn message(value: &Value, target: &Target) -> Option<News> {
     let [kind, _, payload] = value.as_array()? else {
         return None;
     };
     if kind.as_bytes() != Some(b"message") {
         return None;
     }
-    foreign_hello(payload.as_str()?, &target.myid, target.names)
+    let payload = payload.as_str()?;
+    match payload.parse() {
+        Ok(announced) => Some(News::Checkpoint(announced)),
+        Err(_) => foreign_hello(payload, &target.myid, target.names).map(News::Hello),
+    }
 }
 
 /// Parses a hello. Returns `None` if it contains our id anywhere, or has an unusable address. The

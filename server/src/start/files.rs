@@ -7,16 +7,16 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::Context as _;
 use codis_core::fsync;
-use codis_core::identity::REWRITTEN_PREFIX;
+use codis_core::identity::{NO_FILES, REWRITTEN_PREFIX, Reached};
 use codis_runtime::peer::Login;
 
 use super::STATE_DIRECTORY;
 use crate::admit::sets_aside;
 use crate::args::Arguments;
 use crate::ask::{Settlement, Starting, probe};
-use crate::data::{self, DataFiles, RepairOptions};
+use crate::data::{self, DataFiles, Position, RepairOptions};
 use crate::decide::Role;
-use crate::identity::LastRun;
+use crate::identity::{Identity, LastRun};
 use crate::operator::Operator;
 use crate::seal::SealFile;
 use crate::state::State;
@@ -48,7 +48,11 @@ pub(super) fn repair(
     files: &DataFiles,
 ) -> anyhow::Result<bool> {
     let is_outdated = files.are_outdated(operator);
+    let found = files.position();
     remove_torn(operator, dir, files)?;
+    if let Some(identity) = Identity::find(dir)? {
+        resume_checkpoints(&identity, files, found);
+    }
     if is_outdated {
         tracing::warn!(
             "the server has crashed before it had saved its last full sync. Its files are older, \
@@ -63,6 +67,24 @@ pub(super) fn repair(
         data::remove_unfinished(dir);
     }
     Ok(false)
+}
+
+/// Keeps the checkpoints that the files covered when they ended at `found`, and returns the last.
+fn resume_checkpoints(
+    identity: &Identity,
+    files: &DataFiles,
+    found: Option<Position>,
+) -> Option<Reached> {
+    let (mut file, found) = (identity.checkpoints(), found.unwrap_or_default());
+    let reached = file.reached_at(found).filter(|_| files.is_appended());
+    let stored = match files.is_appended() {
+        true => file.rebase(found, files.position().unwrap_or_default()),
+        false => file.turn_off(),
+    };
+    if let Err(error) = stored {
+        tracing::warn!("cannot update the checkpoints of the data files: {error}");
+    }
+    reached
 }
 
 /// Removes torn transactions. Sealed files still have all writes of their run after that.
@@ -165,11 +187,18 @@ pub(super) async fn replace_damaged(
 
 /// Returns the names of the directories that show the sentinels how recent the files are. A server
 /// that `is_deposed` may have writes that its master never had, so its tail shows no order.
-pub(super) fn evidence(dir: &Path, files: &DataFiles, is_deposed: bool) -> Vec<String> {
+pub(super) fn evidence(
+    (dir, identity): (&Path, &Identity),
+    files: &DataFiles,
+    is_deposed: bool,
+) -> Vec<String> {
+    let reached = resume_checkpoints(identity, files, files.position());
     let tail = files.tail(&dir.join(STARTS));
     let tail = tail.inspect_err(|error| tracing::warn!("cannot sample the data files: {error}"));
     let tail = tail.ok().filter(|_| !is_deposed).unwrap_or_default();
     let seals = SealFile::new(dir).read(files);
     let names = seals.iter().map(ToString::to_string).chain(tail.names());
-    names.collect()
+    let checkpoints = reached.into_iter().flat_map(Reached::names);
+    let no_files = files.written_at().is_none().then(|| NO_FILES.to_owned());
+    names.chain(checkpoints).chain(no_files).collect()
 }

@@ -17,7 +17,7 @@ impl Plan {
 
     /// Whether `codis-server-start` supplies `appendfsync always`. Otherwise it is `everysec`.
     pub(crate) fn syncs(&self) -> bool {
-        self.profile == Profile::Durable
+        matches!(self.profile, Profile::Durable | Profile::Snapshots)
     }
 
     /// Whether a sentinel permits the commands of the fence, or a server has them.

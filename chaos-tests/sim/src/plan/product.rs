@@ -35,7 +35,7 @@ impl Plan {
         self.master_wait = self.down_after + Duration::from_secs(2);
         self.lease = Duration::from_millis([500, 1_000, 1_000][rng.index(3)]);
         self.reads = match (self.profile, rng.chance(500)) {
-            (Profile::Confirmed | Profile::Durable, _) => Reads::Confirmed,
+            (Profile::Confirmed | Profile::Durable | Profile::Snapshots, _) => Reads::Confirmed,
             (_, true) => Reads::Leased,
             (_, false) => Reads::Unleased,
         };
@@ -50,6 +50,11 @@ impl Plan {
         let joined = Duration::from_secs(if self.has_sets() { 2 } else { 0 });
         let first = FIRST_FAULT + joined + rng.millis(0..2_000);
         self.draw_faults(rng, first);
+    }
+
+    /// Whether servers rewrite their files, keep checkpoints, and get old snapshots of their disks.
+    pub(crate) fn has_snapshots(&self) -> bool {
+        self.profile == Profile::Snapshots
     }
 
     /// Draws the faults from `first` on, and the operators' commands.
@@ -75,7 +80,11 @@ impl Plan {
         if self.profile == Profile::Spares {
             at = self.draw_losses(rng, at);
         }
-        let scenes = match self.provokes_orders() {
+        if self.has_snapshots() {
+            let scene = fault::draw_disks(rng, self, at);
+            self.faults.extend(scene);
+        }
+        let scenes = match self.provokes_orders() || self.has_snapshots() {
             true => {
                 at = at + rng.millis(0..10_000);
                 rng.index(3)

@@ -96,6 +96,7 @@ impl Stock {
                 reply,
             } => self.replied(link, command, reply),
             Input::Hello(hello) => self.hello(&hello),
+            Input::Checkpoint { .. } => {}
             Input::Asked {
                 request,
                 master,

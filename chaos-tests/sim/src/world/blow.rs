@@ -168,6 +168,9 @@ impl World {
             let is_recent = |at: Moment| self.now.since(at) < REPORT_LATE_MAX;
             node.lost > 0 || node.restored.is_some_and(is_recent)
         });
+        if let Some(node) = node.filter(|_| event.name == "+master-lost-data") {
+            self.check_alarm(who, node, &event.payload);
+        }
         // With clients, `data` judges losses by their keys.
         if event.name == "+master-lost-data" && !lost && self.clients.is_empty() {
             let text = format!("s{} reports {}, which lost no data", who + 1, event.payload);

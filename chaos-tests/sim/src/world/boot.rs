@@ -30,7 +30,7 @@ pub(super) struct Boot {
     master_of: Option<String>,
     /// Its disk was emptied or it was a spare, and it has not synced since.
     pub(super) is_erased: bool,
-    /// Its disk was emptied at some time.
+    /// Its disk was emptied, or replaced by an old snapshot, at some time.
     pub(super) was_erased: bool,
     /// When it last lost power while it ran.
     pub(super) cut_at: Option<Moment>,
@@ -57,6 +57,16 @@ impl Boot {
             binding: None,
             began: None,
             answers: BTreeMap::new(),
+        }
+    }
+
+    /// Returns what a copy of the disk has of it.
+    pub(super) fn on_disk(&self) -> Self {
+        Self {
+            is_saved: self.is_saved,
+            master_of: self.master_of.clone(),
+            binding: self.binding.clone(),
+            ..Self::new(None)
         }
     }
 
@@ -245,6 +255,7 @@ impl World {
     }
 
     fn run_server(&mut self, node: usize) {
+        self.load_checkpoints(node);
         let member = &mut self.nodes[node];
         let server = &mut member.node;
         server.start(self.now, &mut self.node_rng);

@@ -276,7 +276,7 @@ impl World {
             }
         }
         self.check_zone(master, &lost);
-        if let Some(write) = lost.first().filter(|_| self.plan.syncs()) {
+        if let Some(write) = lost.first().filter(|_| self.is_durable(group)) {
             self.fail(Rule::LostWrite, format!("n{} lacks {write:?}", master + 1));
         }
         self.stats.small_losses += u64::from(!lost.is_empty());

@@ -74,6 +74,12 @@ impl Sets {
         stored.is_some_and(|(_, set)| set.master == run_id)
     }
 
+    /// Whether a majority has stored a set, and each binding set names a process.
+    pub(super) fn is_in_each(&self, group: usize, run_id: &str) -> bool {
+        let mut sets = self.binding(group);
+        self.is_stored(group) && sets.all(|(_, set)| set.master == run_id || set.has(run_id))
+    }
+
     fn is_in_a_set(&self, group: usize, run_id: &str) -> bool {
         self.last_naming(group, run_id).is_some()
     }

@@ -9,6 +9,7 @@
 //! | proxies and clients | `proxies`, `links`, `clients`, `apps` |
 //! | requests to sentinels | `letters`, `monitors` |
 //! | servers | `boot`, `server`, `jobs`, `commands`, `copy`, `replication`, `spares` |
+//! | their disks | `fsync`, `checkpoints`, `snapshots` |
 //! | the order fence | `fence` |
 //! | faults | `strike`, `outage`, `relay` |
 //! | the checks of a run | `phase`, `blow`, `rest`; data safety: `data`, `acks`, `in_sync` |
@@ -18,6 +19,7 @@ mod addresses;
 mod apps;
 mod blow;
 mod boot;
+mod checkpoints;
 mod clients;
 mod clockwork;
 mod commands;
@@ -44,6 +46,7 @@ mod rollback;
 mod runbook;
 mod server;
 mod shell;
+mod snapshots;
 mod spares;
 mod start;
 mod storage;
@@ -56,6 +59,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::identity::Announcement;
 use codis_sentinel_proto::Effect;
 use codis_sentinel_proto::fence::Response;
 use codis_sentinel_proto::hello::Hello;
@@ -124,6 +128,7 @@ pub(crate) struct World {
     confirmed: BTreeMap<usize, u64>,
     sets: in_sync::Sets,
     zones: zones::Zones,
+    snapshots: snapshots::Snapshots,
     hosts: BTreeMap<Addr, Host>,
     phase: phase::Phase,
     safety: Safety,
@@ -151,6 +156,7 @@ struct Member {
     /// A promotion closes the connections of all proxies, so no earlier request runs.
     promoted_at: Moment,
     boot: boot::Boot,
+    companion: checkpoints::Companion,
     /// The records have it in its group. A retired server keeps that group.
     is_on_record: bool,
     /// When each sentinel last received its answer to PING.
@@ -183,6 +189,8 @@ struct Process {
     stalled: bool,
     inbox: VecDeque<Message>,
     disk: Disk,
+    /// The checkpoints that it has stored, each with the name of its master.
+    checkpoints: Vec<(String, Announcement)>,
     crash: Option<(CrashPoint, Blow, Duration)>,
     /// What it loses in its next crash.
     loses: Option<Loss>,
@@ -219,6 +227,7 @@ enum Message {
     Lost(ConnId, DisconnectReason),
     Reply(ConnId, CommandId, Reply),
     PubSub(ConnId, Option<Hello>),
+    Checkpoint(ConnId, Announcement),
     Acks(ConnId, codis_sentinel_proto::TcpAcks),
     Command(ConnId, CommandId, Command),
     Request(ConnId, CommandId, codis_sentinel_proto::fence::Request),

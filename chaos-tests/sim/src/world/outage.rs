@@ -37,6 +37,7 @@ impl World {
                 self.net.slow_store = (now + span, span.min(Duration::from_secs(3)));
             }
             Fault::CopyRecords => self.store.copy(),
+            Fault::Disks { group, fault } => self.strike_disks(group, fault),
             Fault::RevertRecords => self.revert_records(),
             Fault::LateProxy { proxy, span } => {
                 self.net.late_calls.insert(proxy, (now + span, span));

@@ -38,6 +38,7 @@ impl World {
         }
         self.confirm_writes();
         self.poll_fsync();
+        self.keep_checkpoints();
     }
 
     /// What a replica sees of its master; `None` is an address where no other server listens.

@@ -80,6 +80,7 @@ impl World {
                     info.data = Data::default();
                 }
                 info.id = self.shown_id(node, dialled);
+                self.show_files(node, &mut info);
                 self.falsify_member(node, &mut info);
                 Reply::Info(Some(Arc::new(info)))
             }
@@ -144,6 +145,10 @@ impl World {
                 hosts.push(index + self.sentinels.len());
             }
         }
+        self.deliver_to_subscribers(&hosts, &Packet::PubSub(Some(hello.clone())));
+    }
+
+    pub(super) fn deliver_to_subscribers(&mut self, hosts: &[Host], message: &Packet) {
         let subscribers: Vec<ConnId> = self
             .conns
             .iter()
@@ -153,7 +158,7 @@ impl World {
             .map(|(id, _)| *id)
             .collect();
         for id in subscribers {
-            self.transmit(id, Dir::Down, Packet::PubSub(Some(hello.clone())));
+            self.transmit(id, Dir::Down, message.clone());
         }
     }
 

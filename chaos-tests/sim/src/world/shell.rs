@@ -2,6 +2,7 @@
 //! fault requires it.
 
 use codis_core::addr::Addr;
+use codis_core::identity::Announcement;
 use codis_sentinel_proto::event::Event;
 use codis_sentinel_proto::ids::{CommandId, LinkId, RequestId};
 use codis_sentinel_proto::info::Trouble;
@@ -92,6 +93,7 @@ impl World {
                     }
                 }
             }
+            Message::Checkpoint(id, announced) => self.feed_checkpoint(who, id, announced),
             Message::Acks(id, acks) => self.feed_acks(who, id, acks),
             Message::Command(id, command, body) => self.serve_peer(who, id, command, body),
             Message::Request(id, command, it) => self.serve_request(who, id, command, &it),
@@ -99,6 +101,12 @@ impl World {
             Message::Persisted(id, ok) => self.feed(who, Input::Persisted { id, ok }),
             Message::Letter(envelope) => self.serve_letter(who, envelope),
             Message::Wake => self.wake(who),
+        }
+    }
+
+    fn feed_checkpoint(&mut self, who: usize, id: ConnId, announced: Announcement) {
+        if let Some((link, _)) = self.socket(who, id) {
+            self.feed(who, Input::Checkpoint { link, announced });
         }
     }
 

@@ -71,6 +71,7 @@ impl World {
             confirmed: BTreeMap::new(),
             sets: in_sync::Sets::default(),
             zones: zones::Zones::default(),
+            snapshots: super::snapshots::Snapshots::default(),
             peer_rng: rng.fork("peers"),
             proxies: (0..plan.proxies)
                 .map(|_| proxies::Stand::default())
@@ -192,7 +193,11 @@ impl World {
             let addr = process.addr.clone();
             Brain::Stock(Box::new(Stock::new(local, addr, seed, snapshot)))
         } else {
-            Brain::Ours(Box::new(Machine::new(local, settings, snapshot)))
+            let mut machine = Machine::new(local, settings, snapshot);
+            for (name, announced) in &process.checkpoints {
+                machine.restore_checkpoint(name, announced.clone());
+            }
+            Brain::Ours(Box::new(machine))
         });
         process.last_persist = PersistId(0);
         log!(
@@ -247,6 +252,7 @@ fn member(node: Node, master_of: Option<String>) -> Member {
         jobs: Vec::new(),
         promoted_at: Moment::default(),
         boot: boot::Boot::new(master_of),
+        companion: super::checkpoints::Companion::default(),
         last_pong: BTreeMap::new(),
         last_pong_loaded: BTreeMap::new(),
         heard_again: BTreeMap::new(),
@@ -349,6 +355,7 @@ fn process((who, snapshot): (usize, Snapshot)) -> Process {
         stalled: false,
         inbox: VecDeque::new(),
         disk: Disk::new(snapshot),
+        checkpoints: Vec::new(),
         crash: None,
         loses: None,
         was_wiped: false,

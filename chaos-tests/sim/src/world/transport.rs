@@ -255,7 +255,8 @@ impl World {
                     | Packet::Rst
                     | Packet::Reply(..)
                     | Packet::Response(..)
-                    | Packet::PubSub(_) => {}
+                    | Packet::PubSub(_)
+                    | Packet::Checkpoint(_) => {}
                 }
             }
             Dir::Down => self.arrive_at_client(id, packet),
@@ -282,6 +283,7 @@ impl World {
             Packet::Fin => self.client_loses(id, DisconnectReason::Closed),
             Packet::Reply(command, reply) => self.tell(who, Message::Reply(id, command, reply)),
             Packet::PubSub(hello) => self.tell(who, Message::PubSub(id, hello)),
+            Packet::Checkpoint(it) => self.tell(who, Message::Checkpoint(id, it)),
             Packet::Response(command, it) => self.tell(who, Message::Response(id, command, it)),
             Packet::Syn | Packet::Command(..) | Packet::Request(..) => {}
         }

@@ -9,11 +9,13 @@ use crate::paths::monitor_name;
 use crate::sites::Role;
 use crate::topology::parking;
 
-/// A group whose master stays parked because of a standby replica.
+/// A group whose master stays parked because of a replica that the sentinels cannot promote.
 #[derive(Clone, Debug)]
 pub struct Waiting {
-    /// The standby replica that most probably has later writes.
+    /// The one of those replicas that most probably has later writes. It is usually a standby.
     pub standby: Compared,
+    /// A sentinel knows that the master has an old disk.
+    pub has_old_disk: bool,
     /// The replica of the active site that is newer than the master, if one answers.
     pub successor: Option<String>,
     /// All replicas, the most probably newer one first. Each has the strongest reason that a
@@ -60,6 +62,7 @@ impl Waiting {
         }
 
         let verdicts = monitors.iter().filter_map(|seen| Verdict::of(&seen.master));
+        let has_old_disk = verdicts.clone().any(|verdict| verdict.has_old_disk);
         let mut reports = Vec::from_iter(verdicts.flat_map(|verdict| verdict.copies));
         reports.sort_by_key(|copy| Reverse(strength(copy.order)));
         let mut copies: Vec<Compared> = Vec::new();
@@ -73,13 +76,30 @@ impl Waiting {
 
         let standby = copies.iter().find(|copy| copy.hold != Hold::None)?.clone();
         let may_succeed = |addr: &String| is_active(stats, addr) && has_keys(stats, addr);
-        let newer = copies.iter().filter(|copy| copy.order.is_newer());
+        let newer = (copies.iter()).filter(|copy| copy.order.is_newer() && copy.hold == Hold::None);
         let successor = newer.map(|copy| copy.addr.to_string()).find(may_succeed);
         Some(Self {
             standby,
+            has_old_disk,
             successor,
             copies,
         })
+    }
+
+    /// Returns true if [`Self::standby`] is more likely to have each write than any other copy.
+    pub fn prefers_standby(&self, stats: &Stats, master: &str) -> bool {
+        let order = self.standby.order;
+        let is_successor = |copy: &&Compared| Some(copy.addr.to_string()) == self.successor;
+        if let Some(successor) = self.copies.iter().find(is_successor) {
+            return order.is_proven_newer() || strength(order) > strength(successor.order);
+        }
+        // A replica that does not answer can still be compared once it runs.
+        let is_silent = stats
+            .server_poll(&self.standby.addr.to_string())
+            .up()
+            .is_none();
+        let is_open = is_silent && self.has_old_disk && !matches!(order, Order::NotNewer(_));
+        order.is_newer() || is_open || !has_keys(stats, master)
     }
 
     /// Returns the most probably newer replica in a standby zone that answers with keys.

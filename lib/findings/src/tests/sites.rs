@@ -94,7 +94,7 @@ fn the_last_resort_does_not_open_an_empty_master_beside_a_replica_with_keys() {
         let mut product = with_standby(1000);
         let standby = Compared {
             addr: STANDBY.parse().unwrap(),
-            order: Order::Newer(Reason::Proof(Proof::LostOffset)),
+            order: Order::Newer(Reason::Proof(Proof::Checkpoint)),
             hold: Hold::Evidence,
         };
         let verdict = Verdict {
@@ -140,10 +140,10 @@ fn publish(product: &mut Product, flags: &str, verdict: &Verdict) {
 }
 
 #[test]
-fn only_a_proof_puts_a_standby_before_a_master_with_data() {
+fn the_first_advice_keeps_the_copy_that_is_most_probably_the_newest() {
     let unknown = Order::Unknown(Doubt::Incomparable);
     let [proof, tails, hint] = [
-        Reason::Proof(Proof::LostOffset),
+        Reason::Proof(Proof::Checkpoint),
         Reason::Tails(7),
         Reason::Hint(Hint::FileTimes),
     ]
@@ -153,9 +153,10 @@ fn only_a_proof_puts_a_standby_before_a_master_with_data() {
     for (master_keys, replica, (standby, hold), expected) in [
         (1, unknown, (proof, Hold::Evidence), [to_standby, open]),
         (1, tails, (proof, Hold::Evidence), [to_standby, to_replica]),
-        (1, unknown, (tails, Hold::Evidence), [open, to_standby]),
-        (1, unknown, (hint, Hold::Evidence), [open, to_standby]),
-        (1, hint, (tails, Hold::Evidence), [to_replica, to_standby]),
+        (1, unknown, (tails, Hold::Evidence), [to_standby, open]),
+        (1, unknown, (hint, Hold::Evidence), [to_standby, open]),
+        (1, hint, (tails, Hold::Evidence), [to_standby, to_replica]),
+        (1, tails, (hint, Hold::Evidence), [to_replica, to_standby]),
         (1, unknown, (unknown, Hold::Doubt), [open, to_standby]),
         (0, hint, (unknown, Hold::Evidence), [to_replica, to_standby]),
         (0, unknown, (unknown, Hold::Evidence), [to_standby, open]),

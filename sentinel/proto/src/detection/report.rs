@@ -172,11 +172,12 @@ impl Master {
             self.replicas.note_progress(now, addr, &info);
         }
         let role = info.role;
+        let published = (*who == Who::Master).then(|| self.checkpoint.clone());
         if let Some(server) = self.server_mut(who) {
             server.note_in_sync(who, now, &info);
             server.info_id = id;
             server.aof.note(&info);
-            server.loaded.note(&info);
+            server.loaded.note(&info, published.flatten());
             let before = server.info.replace((now, Arc::clone(&info)));
             let before = before.map(|(_, before)| before);
             server.raised = match (&before, role) {

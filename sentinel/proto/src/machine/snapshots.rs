@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::identity::Announcement;
 
 use crate::machine::Machine;
 use crate::master::Master;
@@ -40,6 +41,19 @@ impl Machine {
             epoch_floors: self.core.floors.clone(),
             hosts: self.core.hosts.pinned_ips(),
             rejoining: self.is_rejoining(),
+        }
+    }
+
+    /// Returns the last checkpoint of each master. No decision waits for their storage.
+    pub fn checkpoints(&self) -> impl Iterator<Item = (&str, &Announcement)> {
+        let masters = self.masters.values();
+        masters.filter_map(|it| Some((it.name.as_str(), it.checkpoint.as_ref()?)))
+    }
+
+    /// Restores one of [`Self::checkpoints`], before the first input.
+    pub fn restore_checkpoint(&mut self, name: &str, announced: Announcement) {
+        if let Some(master) = self.masters.values_mut().find(|it| it.name == name) {
+            master.checkpoint = Some(announced);
         }
     }
 

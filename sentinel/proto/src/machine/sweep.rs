@@ -65,8 +65,8 @@ impl Master {
     /// Updates the master as a whole: O_DOWN, the failover and questions to peers. Returns the next
     /// deadline.
     pub(crate) fn sweep(&mut self, core: &mut Core) -> Option<Time> {
-        self.check_restart(core);
         self.fall_back_on_record(core);
+        self.check_restart(core);
         let mut next = sooner(self.watch_joiners(core), self.rejoin_if_due(core));
         next = sooner(next, self.ask_verdicts(core));
         next = sooner(next, self.update_waiver(core));

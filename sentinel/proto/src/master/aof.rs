@@ -1,20 +1,13 @@
 //! Compares a server's append-only files before and after its restart.
 //!
-//! Such files have no replication offset, and key counts do not show changed values. Files that
-//! have become shorter or older are the only sign that the last writes are gone. The size shows the
-//! smallest loss, and the time also holds across rewrites.
+//! Files that have become shorter or older are a sign that the last writes are gone. The size shows
+//! the smallest loss, and the time also holds across rewrites. Neither is a proof: a rewrite may be
+//! unseen, and a clock may have been set.
 
 use std::time::Duration;
 
 use crate::info::{Data, Info, Role};
-use crate::rules::copies::{Files, TIME_SLACK};
-
-/// Files that were written for longer than this after the last report may have been rewritten
-/// unseen.
-const UNSEEN_MAX: Duration = Duration::from_secs(10);
-
-/// The kernel takes the times of files from a coarse clock.
-const FILE_TIME_LAG: Duration = Duration::from_millis(20);
+use crate::rules::files::{Files, Sizes, TIME_SLACK};
 
 /// The append-only files of one server.
 #[derive(Debug, Default)]
@@ -33,8 +26,6 @@ pub(crate) struct Aof {
     setback: Duration,
     /// The ids and the offset of the data in them, by the last report that had any.
     data: Option<Data>,
-    /// They were written long after the last report of the previous run.
-    has_gap: bool,
     /// No rewrite was due at some time since its last possible full sync.
     has_stream: bool,
 }
@@ -55,15 +46,16 @@ impl Aof {
         let sizes = self.bytes.zip(info.aof_bytes);
         if !is_same_run {
             self.run_id.clone_from(&info.run_id);
-            let times = self.clock.zip(info.rewritten_at);
-            let is_rewritten = times.is_some_and(|(seen, at)| at + FILE_TIME_LAG >= seen);
-            let sizes = sizes.filter(|_| !is_rewritten);
-            self.lost = sizes.map(|(before, now)| before.saturating_sub(now));
+            let sizes = sizes.map(|bytes| Sizes {
+                bytes,
+                seen_at: self.clock,
+                rewritten_at: info.rewritten_at,
+                is_dated: info.loaded_files.is_some(),
+            });
+            self.lost = sizes.and_then(Sizes::lost);
             let times = self.written_at.zip(info.loaded_files);
             self.setback = times.map_or(Duration::ZERO, |(before, now)| before.saturating_sub(now));
             self.written_at = info.loaded_files;
-            let times = self.clock.zip(info.loaded_files);
-            self.has_gap = times.is_some_and(|(seen, written)| written > seen + UNSEEN_MAX);
         } else if sizes.is_some_and(|(before, now)| before != now) {
             self.written_at = self.clock;
         }
@@ -98,7 +90,7 @@ impl Aof {
 
     /// Returns true if the last restart is known to have lost writes.
     pub(crate) fn has_lost_writes(&self) -> bool {
-        self.shrinkage().is_some() || self.setback().is_some()
+        matches!(self.files(), Files::Cut(_))
     }
 
     /// Returns the position of its data in a replication stream, also after a restart.
@@ -106,23 +98,13 @@ impl Aof {
         self.data.as_ref()
     }
 
-    /// Returns true if only a loss explains shorter or older files. A rewrite shortens them too,
-    /// and a sentinel that was cut off for long may have missed one.
-    pub(crate) fn has_certain_loss(&self) -> bool {
-        self.setback().is_some() || (self.shrinkage().is_some() && !self.has_gap)
-    }
-
     /// Returns what the last restart has done to the files.
     pub(crate) fn files(&self) -> Files {
-        match self.lost {
-            _ if self.has_lost_writes() => Files::Cut(self.setback),
-            Some(_) => Files::Whole,
-            None => Files::Unknown,
-        }
+        Files::of(self.lost, self.setback)
     }
 
     /// Returns true if the last restart is known to have kept all writes that were seen.
     pub(crate) fn is_whole(&self) -> bool {
-        self.lost.is_some() && !self.has_lost_writes()
+        self.files() == Files::Whole
     }
 }

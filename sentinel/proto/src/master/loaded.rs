@@ -1,7 +1,11 @@
 //! What a server's path shows of the files that it has loaded, and whether it still has their data.
 
+use std::time::Duration;
+
 use codis_core::epoch::Epoch;
-use codis_core::identity::{INFO_FIELD, REPLICA_PREFIX, Seal, Tail, find_in_path};
+use codis_core::identity::{
+    Announcement, Checkpoint, INFO_FIELD, REPLICA_PREFIX, Reached, Seal, Tail, find_in_path,
+};
 use codis_core::in_sync::InSyncSet;
 use codis_core::topology::{PARKED_MASTER, parking};
 
@@ -14,6 +18,16 @@ pub(crate) struct Loaded {
     run_id: String,
     seals: Vec<Seal>,
     pub(crate) tail: Tail,
+    /// How far those files reach; `None` if it keeps no checkpoints.
+    pub(crate) reached: Option<Reached>,
+    /// The last checkpoint that this run has loaded or received.
+    pub(crate) checkpoint: Option<Checkpoint>,
+    /// The process at which that was published, if it was received.
+    pub(crate) publisher: String,
+    /// By how much an earlier run of this master was beyond their reach.
+    pub(crate) lost: Option<Duration>,
+    /// That loss has had the chance to start a restart check.
+    pub(crate) is_checked: bool,
     is_of_parked_master: bool,
     /// The epoch by which its start has made it a replica.
     replica_at: Option<Epoch>,
@@ -47,15 +61,25 @@ impl Info {
 }
 
 impl Loaded {
-    /// Records an INFO reply of the server.
-    pub(crate) fn note(&mut self, info: &Info) {
+    /// Records an INFO reply of the server. For a master, `published` is the last checkpoint of
+    /// its group.
+    pub(crate) fn note(&mut self, info: &Info, published: Option<Announcement>) {
         let field = |name: &str| {
             let mut lines = info.text.lines();
             lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
         };
         if self.run_id != info.run_id {
             let path = field(INFO_FIELD).unwrap_or_default();
+            let reached = Reached::of_path(path);
+            // A promoted server may have replaced the files that it has loaded.
+            let has_own_data = !info.master_link_up
+                && (info.data.history_before.is_empty() || info.data.offset_before == 0);
+            let earlier = published.filter(|it| has_own_data && it.run_id != info.run_id);
+            let both = earlier.zip(reached);
             *self = Self {
+                reached,
+                checkpoint: reached.and_then(|it| it.last),
+                lost: both.and_then(|(it, own)| it.checkpoint.lead_over(info.id, own.reach)),
                 run_id: info.run_id.clone(),
                 seals: Seal::all_in(path),
                 tail: Tail::of_path(path),

@@ -82,8 +82,8 @@ impl Master {
         }
     }
 
-    /// Monitors the replicas on record if the master is down and has listed none. The other
-    /// sentinels are then discovered through them.
+    /// Monitors the replicas on record if the master is parked, or is down and has listed none. The
+    /// other sentinels are then discovered through them.
     ///
     /// Replicas that are down count as none, but only while sentinels remain to be discovered: a
     /// monitored server is later made a replica, and loses its own keys. That also needs an in-sync
@@ -93,7 +93,9 @@ impl Master {
         let lacks_peers = self.peers.voters() < self.settings.product_sentinels as usize;
         let is_absent =
             |it: &Replica| lacks_peers && self.policy().uses_set() && is_down(&it.server);
-        if !(is_down(&self.server) && self.replicas.values().all(is_absent)) {
+        // A parked master lists no replicas, and must be compared with them.
+        let is_alone = is_down(&self.server) && self.replicas.values().all(is_absent);
+        if !(is_alone || self.awaits_opening()) {
             return;
         }
         // Any other name is one that the dashboard could not resolve.

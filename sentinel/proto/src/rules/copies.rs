@@ -5,8 +5,8 @@
 //! replica is first compared with it, and a mistake either way discards writes.
 //!
 //! [`compare`] tries the evidence from the strongest kind to the weakest, and the first kind that
-//! shows an order decides. [`hold`] says what that order means for a standby replica, which only
-//! an operator may promote.
+//! shows an order decides. It does not know the site of a copy. [`for_promotion`] says what that
+//! order means for a replica that the sentinels may promote, and [`hold`] for any other one.
 //!
 //! A member of the current in-sync set that still has its data needs no comparison. It replaces the
 //! master by [`super::sets::may_replace_set`].
@@ -16,19 +16,24 @@
 use std::time::Duration;
 
 use codis_core::copies::{Doubt, Hint, Hold, Order, Proof, Reason};
+use codis_core::identity::Reached;
 
-/// The precision of the modification times of files.
-pub const TIME_SLACK: Duration = Duration::from_secs(1);
+use super::files::Files;
+
 /// File times that differ by less may only show the difference between two clocks.
-const SKEW_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SKEW_MAX: Duration = Duration::from_secs(60);
+/// Checkpoints that differ by less may only show which server has stored the last one.
+pub(crate) const BEHIND_MIN: Duration = Duration::from_secs(3);
 
 /// What a sentinel knows of the restarted master.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Restarted {
     /// It has the files of the clean stop of the run that the in-sync set names.
     pub is_sealed: bool,
-    /// It has the files of a clean stop of an earlier run, so its disk is an old one.
-    pub has_old_seal: bool,
+    /// It has the seal of an earlier run, or lacks a checkpoint although it had synced each write.
+    pub has_old_disk: bool,
+    /// How far its files reach; `None` if it keeps no checkpoints.
+    pub reached: Option<Reached>,
     /// Its previous run had each write on disk before it replied.
     pub was_synced: bool,
     /// Its append-only file has commands after its last snapshot.
@@ -44,8 +49,8 @@ pub struct Restarted {
 /// What a sentinel knows of a replica that has answered.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Other {
-    /// It is at another site, and the master is still parked.
-    pub is_standby: bool,
+    /// The master has waited for it, or it was in sync at the master's site.
+    pub was_member: bool,
     /// It should have had each write when the master stopped: the in-sync set has its address, or
     /// it was measured without a lag.
     pub was_current: bool,
@@ -53,8 +58,8 @@ pub struct Other {
     pub past: Past,
     /// It is a process of the last known in-sync set, and still has the stream of that set.
     pub is_running_member: bool,
-    /// It has reached an offset that the master had before, and that the master's files lack.
-    pub has_lost_offset: bool,
+    /// The number of its last checkpoint, and whether that is from an earlier run of this master.
+    pub checkpoint: Option<(u64, bool)>,
     /// It has not restarted, and may have followed the master until the crash.
     pub has_kept_running: bool,
     /// How its replication id relates to the master's.
@@ -66,8 +71,9 @@ pub struct Other {
     pub has_tail: bool,
     /// What its own last restart has done to its files.
     pub files: Files,
-    /// It has the files of a clean stop of a run that has left the in-sync set.
-    pub has_former_seal: bool,
+    /// It has the files of a clean stop of a run that has left the in-sync set. The group has
+    /// acknowledged writes since then, and only the master can have them.
+    pub has_left_set: bool,
     /// When its files and the master's were last written, each by the clock of its host.
     pub file_times: Option<(Duration, Duration)>,
     /// It has any keys.
@@ -76,18 +82,6 @@ pub struct Other {
     pub extra_keys: Option<(u64, u64)>,
     /// Expiry can explain each difference between the two key counts.
     pub has_same_keys: bool,
-}
-
-/// A server's files after a restart, beside what it had reported before.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Files {
-    /// The sentinel has no earlier report.
-    #[default]
-    Unknown,
-    /// They have all that was reported. Later writes may still be missing.
-    Whole,
-    /// They are shorter, or older by this time.
-    Cut(Duration),
 }
 
 /// How well a replica has followed the master before the restart.
@@ -120,7 +114,47 @@ pub enum Stream {
     Foreign,
 }
 
+/// When the data of a copy ends, beside that of the master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Age {
+    /// It lacks several checkpoints that the master has.
+    Behind,
+    /// It has about the same checkpoints.
+    Level,
+    /// Its files were written much earlier.
+    Earlier,
+    /// Its files were written much later.
+    Later,
+    Unknown,
+}
+
+/// File times count only where checkpoints are missing. Copying a file can renew its time, and a
+/// clock can be wrong.
+fn age(master: &Restarted, copy: &Other) -> Age {
+    let reached = master.reached.filter(|it| it.last.is_some());
+    if let Some(((number, _), reached)) = copy.checkpoint.zip(reached) {
+        let gap = Duration::from_millis(reached.reach.saturating_sub(number));
+        return if gap > BEHIND_MIN {
+            Age::Behind
+        } else {
+            Age::Level
+        };
+    }
+    match copy.file_times {
+        Some((own, theirs)) if own + SKEW_MAX < theirs => Age::Earlier,
+        // A copy that had followed this master for longer would have its checkpoints.
+        Some(_) if reached.is_some() && !master.is_ruined() => Age::Unknown,
+        Some((own, theirs)) if own > theirs + SKEW_MAX => Age::Later,
+        Some(_) | None => Age::Unknown,
+    }
+}
+
 impl Restarted {
+    /// Returns true if it is known to have gone further back in time than the copy.
+    fn is_older_than(&self, copy: &Other) -> bool {
+        self.has_old_disk || self.files.is_older_than(copy.files)
+    }
+
     const fn is_cut(&self) -> bool {
         matches!(self.files, Files::Cut(_))
     }
@@ -128,43 +162,27 @@ impl Restarted {
     /// Returns true if it has lost an unknown amount, so that even a stale copy may be the best
     /// one.
     pub(crate) fn is_ruined(&self) -> bool {
-        self.is_empty || self.has_old_seal || self.files.is_older_than(Files::Whole)
+        self.is_empty || self.has_old_disk || self.files.is_older_than(Files::Whole)
     }
 
     /// Returns true if it has synced each write, and nothing shows that its disk has lost any. One
     /// that has no keys after some commands was emptied by its clients.
     pub(crate) fn is_synced(&self) -> bool {
         let is_emptied = self.is_empty && !self.has_tail;
-        self.was_synced && !(self.has_old_seal || self.is_cut() || is_emptied)
-    }
-}
-
-impl Files {
-    const fn setback(self) -> Duration {
-        match self {
-            Self::Cut(setback) => setback,
-            Self::Unknown | Self::Whole => Duration::ZERO,
-        }
-    }
-
-    /// Returns true if these files have gone further back in time than the `other` ones.
-    fn is_older_than(self, other: Self) -> bool {
-        self.setback() > other.setback().saturating_add(TIME_SLACK)
-    }
-
-    /// Returns true if these files have lost more than the `other` ones.
-    fn is_worse_than(self, other: Self) -> bool {
-        self.is_older_than(other) || matches!((self, other), (Self::Cut(_), Self::Whole))
+        self.was_synced && !(self.has_old_disk || self.is_cut() || is_emptied)
     }
 }
 
 /// Returns how a replica compares with the restarted master.
 pub fn compare(master: &Restarted, copy: &Other) -> Order {
     assert!(
-        !(master.is_sealed && master.has_old_seal),
+        !(master.is_sealed && master.has_old_disk),
         "a seal is of the last run or of an earlier one"
     );
+    // An empty master never wins by its age.
+    let is_behind = age(master, copy) == Age::Behind && !master.is_empty;
     by_proof(master, copy)
+        .or(is_behind.then_some(Order::NotNewer(Reason::Hint(Hint::FileTimes))))
         .or_else(|| by_tails(master, copy))
         .or_else(|| by_sync(master, copy))
         .or_else(|| by_files(master, copy))
@@ -179,7 +197,6 @@ fn by_proof(master: &Restarted, copy: &Other) -> Option<Order> {
         _ if master.is_sealed => not_newer(Proof::Seal),
         // No write was acknowledged before each member had it.
         _ if copy.is_running_member => newer(Proof::RunningMember),
-        _ if copy.has_lost_offset => newer(Proof::LostOffset),
         // Whatever it had, it has replaced that. Its promotion could restore nothing.
         Stream::Synced => not_newer(Proof::Synced),
         // Two servers with one replication id have the same bytes up to the lower offset.
@@ -188,7 +205,11 @@ fn by_proof(master: &Restarted, copy: &Other) -> Option<Order> {
         // for its behaviour. A verdict would only keep the master down without a successor.
         Stream::Shared(..) if copy.past == Past::Ignored => Some(Order::Unknown(Doubt::Lagged)),
         Stream::Shared(own, theirs) => newer(Proof::Offsets(own, theirs)),
-        Stream::Earlier | Stream::Foreign => None,
+        // The master's disk had that number before the copy received it, after all earlier writes.
+        Stream::Earlier | Stream::Foreign => match copy.checkpoint.zip(master.reached) {
+            Some(((number, true), own)) if number > own.reach => newer(Proof::Checkpoint),
+            Some(_) | None => None,
+        },
     }
 }
 
@@ -199,27 +220,22 @@ fn by_proof(master: &Restarted, copy: &Other) -> Option<Order> {
 /// 2. Clients write all Tuesday, and the job runs again. The servers rewrite their files.
 /// 3. The master restarts with Monday's disk. Both files end with the job, so they seem equal.
 ///
-/// So the tails never favour the copy that is known to have gone further back in time.
+/// So the tails never favour the copy that seems to have gone further back in time.
 fn by_tails(master: &Restarted, copy: &Other) -> Option<Order> {
     let lead = copy.lead?;
     let reason = Reason::Tails(lead.unsigned_abs());
     if lead <= 0 {
-        let is_old = master.has_old_seal || master.files.is_older_than(copy.files);
-        return (!is_old && !has_later_files(copy)).then_some(Order::NotNewer(reason));
+        let is_old = master.is_older_than(copy) || has_later_files(master, copy);
+        return (!is_old).then_some(Order::NotNewer(reason));
     }
-    // Either a job has fooled the tails, or the clocks of the two sites differ. An active replica
-    // counts below only if it was current or the master has an old disk, so it cannot be much
-    // older.
-    let is_older = (copy.file_times).is_some_and(|(own, theirs)| own + SKEW_MAX < theirs);
-    if copy.is_standby && is_older {
-        return Some(Order::Unknown(Doubt::Contradictory));
+    match age(master, copy) {
+        // Either a job has fooled the tails, or the two clocks differ.
+        Age::Earlier if !copy.was_member => Some(Order::Unknown(Doubt::Contradictory)),
+        Age::Earlier if master.is_synced() => None,
+        Age::Behind | Age::Level | Age::Earlier | Age::Later | Age::Unknown => {
+            (!copy.files.is_older_than(master.files)).then_some(Order::Newer(reason))
+        }
     }
-    // A replica outside the set may have followed an earlier master. Its later commands were then
-    // never acknowledged, and a promotion for them would drop those that were. That risk is
-    // smaller than an old disk's loss. And a standby is not promoted by this: it only makes an
-    // operator decide.
-    let is_trusted = copy.was_current || master.has_old_seal || copy.is_standby;
-    (is_trusted && !copy.files.is_older_than(master.files)).then_some(Order::Newer(reason))
 }
 
 /// Prefers a master that has synced each write, unless its disk may be an old one.
@@ -227,55 +243,51 @@ fn by_tails(master: &Restarted, copy: &Other) -> Option<Order> {
 /// A relaxed replica loses its last second in a power cut. If that had deletions, it has more keys
 /// than the master.
 fn by_sync(master: &Restarted, copy: &Other) -> Option<Order> {
-    let is_later = (copy.file_times).is_some_and(|(own, theirs)| own > theirs + SKEW_MAX);
-    (master.is_synced() && !is_later).then_some(Order::NotNewer(Reason::Hint(Hint::SyncedMaster)))
+    let is_trusted = master.is_synced() && age(master, copy) != Age::Later;
+    is_trusted.then_some(Order::NotNewer(Reason::Hint(Hint::SyncedMaster)))
 }
 
 /// Orders two copies by what has happened to their files. This precedes the key counts, because an
 /// old disk has more keys than a new one after a deletion or a migration.
 fn by_files(master: &Restarted, copy: &Other) -> Option<Order> {
-    let is_master_old = master.has_old_seal || master.files.is_older_than(copy.files);
-    // The group has acknowledged writes since that replica left the set, and only the master can
-    // have them. That says nothing of a standby, which is never in the set.
-    let has_left = copy.has_former_seal && !copy.is_standby;
+    let age = age(master, copy);
     // Cutting a file sets its time to the present, so the time of a cut master shows no write.
-    let is_earlier = (copy.file_times).is_some_and(|(own, theirs)| own + SKEW_MAX < theirs);
-    let has_older_files = has_left || (is_earlier && !master.is_cut());
+    let has_older_files = copy.has_left_set || (age == Age::Earlier && !master.is_cut());
     // An empty master never wins this way. Its new files are the latest ones, and have nothing.
     if !master.is_empty {
         if copy.files.is_worse_than(master.files) {
             return Some(Order::NotNewer(Reason::Hint(Hint::WholeFiles)));
         }
-        if has_older_files && !is_master_old {
+        // Both disks are from one snapshot, if the master's is old and the copy is not beyond it.
+        let is_as_old = master.has_old_disk && age == Age::Level;
+        if is_as_old || (has_older_files && !master.is_older_than(copy)) {
             return Some(Order::NotNewer(Reason::Hint(Hint::FileTimes)));
         }
     }
     // A replica that lagged may have whole files, and still less than the master has kept. Beside
     // an old disk it counts if its files are the later ones. That needs no margin for the clocks:
-    // the old disk is a known loss, so a wrong guess costs little. One that was in sync until the
-    // end was also current.
+    // the old disk is a known loss, so a wrong guess costs little.
     let is_later = copy.file_times.is_some_and(|(own, theirs)| own > theirs);
     let is_whole = match copy.was_current {
-        true => master.files.is_worse_than(copy.files) || master.has_old_seal,
-        false => master.has_old_seal && is_later && copy.past == Past::Lagged,
+        true => master.files.is_worse_than(copy.files) || master.has_old_disk,
+        false => master.has_old_disk && is_later && copy.past == Past::Lagged,
     };
     // An empty replica has whole files too, and nothing to restore.
     if is_whole && copy.has_keys {
         return Some(Order::Newer(Reason::Hint(Hint::WholeFiles)));
     }
-    has_later_files(copy).then_some(Order::Newer(Reason::Hint(Hint::FileTimes)))
+    has_later_files(master, copy).then_some(Order::Newer(Reason::Hint(Hint::FileTimes)))
 }
 
-/// Returns true if the files of a standby are so much later that the master's disk may be old.
+/// Returns true if the files of a copy are so much later that the master's disk may be old.
 ///
-/// A full sync writes new files without any new write, and a slow link delays the last one. So the
-/// time alone would make a quiet group wait whenever its standby has restarted. It counts only if
-/// the keys differ too, or if the standby has commands that the master may lack. It never counts
-/// for an active replica, which would be promoted on the word of a clock.
-fn has_later_files(copy: &Other) -> bool {
-    let is_later = (copy.file_times).is_some_and(|(own, theirs)| own > theirs + SKEW_MAX);
-    let has_own_commands = copy.has_tail && copy.lead.is_none();
-    copy.is_standby && is_later && (has_own_commands || !copy.has_same_keys)
+/// A full sync and a rewrite write new files without any new write. A member then has all that the
+/// master has, so its promotion loses nothing. For any other copy, the time alone would make a
+/// quiet group wait. It counts only if the keys differ too, or if the copy has commands that the
+/// master may lack.
+fn has_later_files(master: &Restarted, copy: &Other) -> bool {
+    let differs = (copy.has_tail && copy.lead.is_none()) || !copy.has_same_keys;
+    age(master, copy) == Age::Later && (differs || (copy.was_member && copy.has_keys))
 }
 
 /// Orders two copies by their key counts, which show neither changed values nor deletions.
@@ -292,9 +304,9 @@ fn by_keys(master: &Restarted, copy: &Other) -> Order {
     };
     match extra_keys {
         Some((own, theirs)) if counts => Order::Newer(Reason::Hint(Hint::Keys(own, theirs))),
-        // The master seems to have lost its last writes, and this standby has lost nothing. Its
-        // offset would show whether it has them, but the master's files have none.
-        _ if copy.is_standby && copy.has_kept_running && (master.is_outdone || master.is_cut()) => {
+        // The master seems to have lost its last writes, and this copy has lost nothing. Its offset
+        // would show whether it has them, but the master's files have none.
+        _ if copy.has_kept_running && (master.is_outdone || master.is_cut()) => {
             Order::Unknown(Doubt::KeptRunning)
         }
         Some(_) => Order::Unknown(Doubt::Lagged),
@@ -302,7 +314,24 @@ fn by_keys(master: &Restarted, copy: &Other) -> Order {
     }
 }
 
-/// Returns whether a standby replica that may have data keeps the master parked.
+/// Returns the order by which the sentinels may promote a copy without an operator.
+///
+/// A replica outside the set may have followed an earlier master. Its later commands were then
+/// never acknowledged, and a promotion for them would drop those that were. That risk is only
+/// smaller than a known loss.
+pub fn for_promotion(master: &Restarted, copy: &Other, order: Order) -> Order {
+    match order {
+        Order::Newer(Reason::Tails(_) | Reason::Hint(Hint::FileTimes))
+            if !(copy.was_current || master.is_ruined()) =>
+        {
+            Order::Unknown(Doubt::Incomparable)
+        }
+        Order::Newer(_) | Order::NotNewer(_) | Order::Unknown(_) => order,
+    }
+}
+
+/// Returns whether a replica that may have data keeps the master parked, if the sentinels cannot
+/// promote it. That is usually a standby.
 ///
 /// A standby copies the master as soon as that opens, so its writes survive only if the master
 /// waits. But each wait is an outage that needs an operator. After a power cut, most standbys are
@@ -355,37 +384,4 @@ pub struct Answers {
 pub const fn may_act_in_doubt(answers: Answers, voters: usize) -> bool {
     let is_majority = answers.without_evidence + 1 >= super::epochs::majority(voters);
     is_majority && !answers.has_objection && !answers.awaits_more
-}
-
-/// A standby replica beside an active one that could replace the master with a loss.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Rivals {
-    /// The offsets of the standby and of the candidate, if they are in one stream.
-    pub offsets: Option<(u64, u64)>,
-    /// By how many commands each of them continues the master's append-only file.
-    pub leads: Option<(i64, i64)>,
-    /// The candidate was in the in-sync set, and has restarted with whole files.
-    pub is_candidate_whole: bool,
-}
-
-/// Returns how the standby compares with the candidate, which it would copy after a promotion.
-pub(crate) fn compare_rivals(rivals: Rivals) -> Order {
-    let (is_newer, reason) = match rivals {
-        Rivals {
-            offsets: Some((standby, own)),
-            ..
-        } => (standby > own, Reason::Proof(Proof::Offsets(standby, own))),
-        Rivals {
-            leads: Some((standby, own)),
-            ..
-        } => (standby > own, Reason::Tails(standby.abs_diff(own))),
-        // It had each acknowledged write, and has lost at most the last moment. A standby lags by
-        // about as much, so that is not worth an outage.
-        _ if rivals.is_candidate_whole => (false, Reason::Hint(Hint::WholeFiles)),
-        _ => return Order::Unknown(Doubt::Incomparable),
-    };
-    match is_newer {
-        true => Order::Newer(reason),
-        false => Order::NotNewer(reason),
-    }
 }

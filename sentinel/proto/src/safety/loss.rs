@@ -19,7 +19,7 @@ use crate::master::course::{Failover, Stage};
 use crate::master::instance::Replica;
 use crate::master::lag::{Lag, SAMPLE_PERIOD};
 use crate::rules::policy::{Evidence, Policy};
-use crate::rules::sets;
+use crate::rules::{rivals, sets};
 use crate::schedule::{Key, Who};
 use crate::unfit::{self, Unfit};
 
@@ -32,6 +32,8 @@ const LOSSY_PROMOTION_MAX: Duration = Duration::from_millis(500);
 /// How much of the master's data a replica has. The one with the most data sorts first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Standing {
+    /// The number of other replicas that are newer.
+    outdone_by: usize,
     /// Bytes that it is known to be missing.
     missing: u64,
     /// It has no offset in the master's stream.
@@ -109,6 +111,7 @@ impl Master {
             _ => replica.lag.bytes(),
         };
         Standing {
+            outdone_by: 0,
             missing,
             has_restarted: offset.is_none(),
             size: Reverse(offset.or_else(|| keys(replica)).unwrap_or(0)),
@@ -130,7 +133,9 @@ impl Master {
     pub(crate) fn rank_by_data(&self, replica: &Replica) -> Standing {
         if self.evidence() == Evidence::Surplus {
             let lead = self.lead_of(replica).and_then(|it| u64::try_from(it).ok());
+            let is_newer = |it: &&Replica| rivals::compare(self.rivals(it, replica)).is_newer();
             return Standing {
+                outdone_by: self.replicas.values().filter(is_newer).count(),
                 has_restarted: replica
                     .info()
                     .is_some_and(|it| it.master_link_down_ms < 0 && it.data.offset <= 1)

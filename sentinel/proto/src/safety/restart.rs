@@ -7,10 +7,11 @@
 //! although it answers, and a failover replaces it. The verdict is judged again at each report, and
 //! is withdrawn once no promotable replica is newer.
 //!
-//! This file opens and ends the check. `evidence` and `streams` feed the comparison, and `finding`
-//! combines its results. `successors` says which replicas may replace the master, and `standbys`
-//! protects those at another site.
+//! This file opens and ends the check. `evidence`, `checkpoints` and `streams` feed the comparison,
+//! and `finding` combines its results. `successors` says which replicas may replace the master, and
+//! `standbys` protects those that the sentinels cannot promote.
 
+mod checkpoints;
 mod evidence;
 mod finding;
 mod standbys;

@@ -14,7 +14,7 @@ use crate::world::{NAME, World, ms, sentinel, server};
 const WHOLE_FILE: &str = "aof_current_size:5000\r\n";
 const SHORT_FILE: &str = "aof_current_size:4000\r\n";
 
-fn with_standby() -> World {
+pub(crate) fn with_standby() -> World {
     let mut world = World::with(3, 3, 1, |settings| {
         (settings.write_ack_sync, settings.lease) = (true, ms(500));
         (settings.master_wait, settings.unclean_after) = (ms(1000), ms(2000));
@@ -38,14 +38,14 @@ fn with_stale_replica(standby_offset: u64) -> World {
 }
 
 /// Asserts that the master stays, and that the sentinels name the standby as the reason.
-fn assert_held(world: &mut World) {
+pub(crate) fn assert_held(world: &mut World) {
     world.run(ms(40_000));
     assert!(world.all_say(&server(1)), "{}", world.log());
-    let reason = format!("the standby replica {} may have later writes", server(3));
+    let reason = format!("replica {} may have later writes", server(3));
     assert!(world.log().contains(&reason), "{}", world.log());
 }
 
-fn force(world: &mut World, n: u8) {
+pub(crate) fn force(world: &mut World, n: u8) {
     let machine = &mut world.sentinels[0].machine;
     machine.force_failover(world.now, NAME, &server(n)).unwrap();
     world.until(ms(5000), "a switch", |it| it.all_say(&server(n)));
@@ -213,7 +213,7 @@ fn the_master_stays_parked_through_restarts_and_partitions() {
     }
 }
 
-fn verdict(world: &World, n: usize) -> Verdict {
+pub(crate) fn verdict(world: &World, n: usize) -> Verdict {
     world.sentinels[n].machine.restart_verdict(NAME).unwrap()
 }
 
@@ -331,44 +331,6 @@ fn after_a_crash_of_everything_a_group_waits_only_if_something_speaks_against_it
             let follows = |it: &World| it.servers[&server(3)].link_up;
             world.until(ms(30_000), "the standby follows", follows);
         }
-    }
-}
-
-/// Only the last sentinel has seen the files before the power cut. The others make a majority.
-#[test]
-fn the_evidence_of_one_sentinel_stops_the_others_and_outlasts_its_restart() {
-    let mut world = with_standby();
-    (0..2).for_each(|n| world.crash(n));
-    (1..=2).for_each(|n| world.kill(n));
-    edit(&mut world, 3).link_up = false;
-    boot(&mut world, 2, 100, SHORT_FILE);
-    boot_parked(&mut world, 1, 100, SHORT_FILE);
-    (0..2).for_each(|n| world.restart(n, 7 + n as u64));
-    assert_held(&mut world);
-    assert!(verdict(&world, 2).copies[1].order.is_proven_newer());
-    world.crash(2);
-    world.restart(2, 9);
-    assert_held(&mut world);
-    assert_eq!(edit(&mut world, 1).master, Some(parking()));
-    force(&mut world, 3);
-}
-
-#[test]
-fn a_proof_outlasts_restarts_of_the_standby_only_while_its_files_are_whole() {
-    let mut world = held_after_power_cut();
-    for (file, is_proven) in [
-        (WHOLE_FILE, true),
-        (WHOLE_FILE, true),
-        (SHORT_FILE, false),
-        (SHORT_FILE, false),
-    ] {
-        world.kill(3);
-        boot(&mut world, 3, 99, file);
-        let run_id = format!("{:?}", world.now);
-        edit(&mut world, 3).run_id = run_id;
-        assert_held(&mut world);
-        let order = verdict(&world, 0).copies[1].order;
-        assert_eq!(order.is_proven_newer(), is_proven, "{order:?}");
     }
 }
 

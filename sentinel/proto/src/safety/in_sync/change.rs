@@ -343,7 +343,7 @@ impl Master {
         let mut members = set.iter().flat_map(|set| &set.members);
         let size = match members.find(|it| !self.has_restarted(core, it)) {
             Some(member) => format!("possibly the last writes, which {} had", member.addr),
-            None if self.has_old_disk() => {
+            None if self.has_old_seal() => {
                 "possibly all writes since an earlier stop, whose files it has".to_owned()
             }
             None if is_in_doubt && in_sync.reopened_from().is_some() => REPLACED.to_owned(),

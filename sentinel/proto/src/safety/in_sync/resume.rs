@@ -40,7 +40,7 @@ impl Master {
     }
 
     /// Returns true if the master's files are from an earlier stop than its last one.
-    pub(crate) fn has_old_disk(&self) -> bool {
+    pub(crate) fn has_old_seal(&self) -> bool {
         self.in_sync
             .set()
             .is_some_and(|it| self.server.loaded.is_outdated(it))
@@ -54,7 +54,7 @@ impl Master {
             .in_sync
             .set()
             .is_some_and(|it| it.master == server.run_id);
-        server.aof.setback().is_none()
+        server.aof.setback().or(server.loaded.lost).is_none()
             && (self.in_sync.is_whole(server) || (is_named && server.loaded.is_sealed()))
     }
 

@@ -11,7 +11,9 @@ use crate::info::{Data, Info, linked_at};
 use crate::master::Master;
 use crate::master::instance::Replica;
 use crate::master::restarts::Restart;
-use crate::rules::copies::{self, Files, Other, Past, Restarted};
+use crate::rules::copies::{self, Other, Past, Restarted};
+use crate::rules::files::Files;
+use crate::rules::rivals::Rivals;
 use crate::rules::sets;
 
 impl Master {
@@ -35,7 +37,11 @@ impl Master {
             ..self.restarted()?
         };
         let copy = self.other(restart, &master, (replica, info), is_standby);
-        Some(copies::compare(&restarted, &copy))
+        let order = copies::compare(&restarted, &copy);
+        Some(match is_standby {
+            true => order,
+            false => copies::for_promotion(&restarted, &copy, order),
+        })
     }
 
     /// Returns true if a replica seems to have more than the restarted master.
@@ -54,18 +60,19 @@ impl Master {
         let is_sealed = self.has_sealed_data();
         Some(Restarted {
             is_sealed,
-            has_old_seal: self.has_old_disk() && !is_sealed,
+            has_old_disk: (self.has_old_seal() || self.has_lost_synced_writes()) && !is_sealed,
+            reached: self.server.loaded.reached,
             was_synced: self.was_synced(),
             has_tail: self.server.loaded.tail != Tail::default(),
             is_empty: self.restarts.open()?.has_emptied(&self.restarted_data()?),
-            files: self.files_of(self.server.aof.files()),
+            files: self.files_of(self.master_files()),
             is_outdone: false,
         })
     }
 
     /// Returns true if the master's disk must have each acknowledged write. Without an in-sync set,
     /// an earlier master may have acknowledged some that this one never had.
-    fn was_synced(&self) -> bool {
+    pub(super) fn was_synced(&self) -> bool {
         let mut reports = self.server.info.iter();
         self.in_sync.set().is_some() && reports.any(|(_, info)| info.fsync.was_synced)
     }
@@ -114,25 +121,21 @@ impl Master {
             set.is_some_and(|set| sets::has_stream(set.history.as_str(), info.report()).is_empty());
         // A sentinel that has never seen the master serve cannot tell how far it has followed.
         let may_have_all = self.timeline.is_empty() || has_reached_end;
-        // A replica that has synced since its start no longer has the files that it loaded.
-        let loaded_at = info.loaded_files.filter(|_| info.is_parked_since_start());
+        let own = self.server.info.as_ref().map(|(_, it)| it);
+        let checkpoint = Self::checkpoint_of(replica);
         Other {
-            is_standby,
+            was_member: was_current && !is_standby,
             was_current,
             past: self.past_of(restart, replica),
             is_running_member: self.has_outlived_master(replica),
-            has_lost_offset: self.has_lost_offset(master, info, lag),
+            checkpoint: checkpoint.map(|it| (it.number, self.is_of_earlier_run(replica, it))),
             has_kept_running: has_stream && !has_restarted && may_have_all,
             lead: self.lead_of(replica),
             has_tail: loaded.tail != Tail::default(),
             files: self.files_of(replica.server.aof.files()),
-            has_former_seal: set.is_some_and(|set| loaded.is_of_former_member(set, info)),
-            file_times: loaded_at.zip(
-                self.server
-                    .info
-                    .as_ref()
-                    .and_then(|(_, master)| master.loaded_files),
-            ),
+            // A standby is never in the set.
+            has_left_set: !is_standby && set.is_some_and(|it| loaded.is_of_former_member(it, info)),
+            file_times: file_time(replica).zip(own.and_then(|it| it.loaded_files)),
             ..evidence_in(master, &info.data, histories)
         }
     }
@@ -156,28 +159,45 @@ impl Master {
         }
     }
 
-    /// Returns true if a replica has reached an offset that the master's files have lost.
-    ///
-    /// The timeline has the master's offset at each report. Files that are shorter than at the last
-    /// report end before its offset. Files that are older by some time end before the offset of
-    /// that much earlier.
-    fn has_lost_offset(&self, master: &Data, replica: &Info, lag: Option<Duration>) -> bool {
-        let aof = &self.server.aof;
-        aof.has_certain_loss()
-            // One that has copied the restarted master has lost those writes too.
-            && replica.data.history != master.history
-            && lag.is_some_and(|lag| lag <= aof.setback().unwrap_or_default())
+    /// Returns the evidence about a `rival`, which would copy the `candidate` after its promotion.
+    pub(crate) fn rivals(&self, rival: &Replica, candidate: &Replica) -> Rivals {
+        let reports = rival.info().zip(candidate.info());
+        // While a server loads a full sync, it still shows the ids of the data that it has dropped.
+        // A candidate that loads is refused anyway.
+        let in_one_stream = reports
+            .filter(|(theirs, own)| theirs.data.history == own.data.history && !theirs.loading);
+        let numbers = self.number_of(rival).zip(self.number_of(candidate));
+        let tails = tail_of(rival).zip(tail_of(candidate));
+        let over_master = || Some(self.lead_of(rival)? - self.lead_of(candidate)?);
+        Rivals {
+            offsets: in_one_stream.map(|(theirs, own)| (theirs.data.offset, own.data.offset)),
+            checkpoints: numbers.filter(|it| *it != (0, 0)),
+            lead: (tails.and_then(|(theirs, own)| theirs.lead_over(own))).or_else(over_master),
+            // It was a member, and nothing shows that it has lost writes since.
+            is_candidate_whole: !self.in_sync.excludes(candidate)
+                && (candidate.server.aof.is_whole() || self.number_of(candidate).is_some())
+                && !self.lacks_checkpoints(candidate),
+            file_times: file_time(rival).zip(file_time(candidate)),
+        }
     }
 
     /// Returns by how many commands the files of a restarted replica continue those of the master.
     pub(crate) fn lead_of(&self, replica: &Replica) -> Option<i64> {
-        let info = replica.info()?;
-        // The tail describes the files at its start. A sync has replaced those, and one that broke
-        // off may have left the server empty.
-        let has_own_data = info.master_link_down_ms < 0
-            && info.data.history_before.is_empty()
-            && (replica.is_parked() || (!info.loading && info.data.keys != Some(0)));
-        let (own, master) = (&replica.server.loaded.tail, &self.server.loaded.tail);
-        has_own_data.then(|| own.lead_over(master))?
+        tail_of(replica)?.lead_over(&self.server.loaded.tail)
     }
+}
+
+/// Returns the tail of the files that a replica has loaded. A sync replaces those, and one that
+/// broke off may have left the server empty.
+fn tail_of(replica: &Replica) -> Option<&Tail> {
+    let info = replica.info()?;
+    let has_own_data = info.is_unlinked_since_start()
+        && (replica.is_parked() || (!info.loading && info.data.keys != Some(0)));
+    has_own_data.then_some(&replica.server.loaded.tail)
+}
+
+/// Returns when the files that a replica has loaded were written, if it still has those.
+fn file_time(replica: &Replica) -> Option<Duration> {
+    let info = replica.info().filter(|it| it.is_parked_since_start())?;
+    info.loaded_files
 }

@@ -1,5 +1,7 @@
 //! Combines the comparisons of all replicas into one finding about the restarted master.
 
+use std::time::Duration;
+
 use codis_core::copies::Hold;
 use codis_core::sites::MAY_BE_AHEAD;
 
@@ -9,6 +11,8 @@ use crate::info::{Data, Role};
 use crate::master::Master;
 use crate::master::instance::Replica;
 use crate::master::restarts::Restart;
+use crate::rules::copies::BEHIND_MIN;
+use crate::rules::files::Files;
 use crate::schedule::Who;
 
 /// The result of comparing a restarted master with its replicas.
@@ -48,9 +52,7 @@ impl Master {
             // Less than evidence usually ends within moments, and must not be reported as a loss.
             // If it lasts, the verdict is what lets an operator force a promotion.
             (_, Some((_, hold))) if hold != Hold::Evidence && !is_overdue => Finding::Open,
-            (_, Some((addr, _))) => {
-                Finding::Lacks(format!("the standby replica {addr} {MAY_BE_AHEAD}"))
-            }
+            (_, Some((addr, _))) => Finding::Lacks(format!("the replica {addr} {MAY_BE_AHEAD}")),
         }
     }
 
@@ -84,9 +86,9 @@ impl Master {
             let synced = |what| format!("{addr} {what}, and has since synced with it");
             gone = gone.or(before.map(synced));
         }
-        // The disk only seems old if our own set is the outdated one. A leader knows the latest set
-        // once it has its votes, and reports an old disk then.
-        gone = gone.filter(|_| !self.has_old_disk());
+        // The seal only seems old if our own set is the outdated one. A leader knows the latest set
+        // once it has its votes, and reports an old seal then.
+        gone = gone.filter(|_| !self.has_old_seal());
         if self.policy().measures_lag() {
             // A synced master has fewer keys only after deletions.
             let is_synced = self.restarted().is_some_and(|it| it.is_synced());
@@ -119,7 +121,20 @@ impl Master {
     /// Describes what the append-only files of a restarted master have lost. Without an in-sync
     /// set, the loss of the last second is expected, and is not reported.
     fn aof_loss(&self) -> Option<String> {
-        let aof = &self.server.aof;
+        let (aof, loaded) = (&self.server.aof, &self.server.loaded);
+        let is_reported = |lost: &Duration| self.in_sync.set().is_some() || *lost > BEHIND_MIN;
+        if let Some(lost) = loaded.lost.filter(is_reported) {
+            return Some(match loaded.reached.and_then(|it| it.last) {
+                Some(_) => format!(
+                    "its files are {} s older than before",
+                    lost.as_secs().max(1)
+                ),
+                None => "its files are older than before".to_owned(),
+            });
+        }
+        if !matches!(self.master_files(), Files::Cut(_)) {
+            return None;
+        }
         if let Some(setback) = aof.setback() {
             let seconds = setback.as_secs();
             return Some(format!(

@@ -2,7 +2,8 @@
 //!
 //! A standby replica is at another site. Writes do not wait for it, and only an operator promotes
 //! it. But it copies whichever server becomes the master. So if it may be the best copy, the only
-//! way to keep its writes is that the group has no master until an operator decides.
+//! way to keep its writes is that the group has no master until an operator decides. Beside an old
+//! disk, the same holds for any replica that is down or must not be promoted.
 //!
 //! After a restart, the master is *checked*: [`copies::compare`] orders each replica beside it, and
 //! `restarts.open()` is that check in progress. A standby then has one of four *holds* on the
@@ -22,19 +23,36 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::master::Master;
 use crate::master::instance::Replica;
-use crate::rules::copies::{self, Rivals};
 use crate::rules::policy::Evidence;
+use crate::rules::{copies, rivals};
 use crate::unfit::{self, Unfit};
 
 impl Master {
-    /// Returns true for a standby replica that may have data. Removing it from the group is how an
-    /// operator can do without one that never answers.
+    /// Returns true for a replica that may have data, and that only an operator can make use of.
+    /// Removing it from the group is how an operator can do without one that never answers.
     fn is_standby(&self, core: &Core, replica: &Replica) -> bool {
         // One that was empty when it fell silent may have synced since.
         let is_answering = replica.server.node.s_down.is_none();
         let report = replica.info().filter(|_| is_answering);
         let is_empty = report.is_some_and(|info| info.data.keys == Some(0) && !info.loading);
-        self.is_distant(core, replica) && !self.is_off_record(core, replica) && !is_empty
+        (self.is_distant(core, replica) || self.is_stranded(core, replica))
+            && !(self.is_off_record(core, replica) || is_empty)
+    }
+
+    /// Returns true for a replica that cannot be promoted now, and may be newer than an old disk.
+    fn is_stranded(&self, core: &Core, replica: &Replica) -> bool {
+        if Self::may_be_forced(core, replica) || self.in_sync.is_waived() {
+            return false;
+        }
+        match self.order_of(core, replica) {
+            Some(Order::Newer(Reason::Proof(_))) => true,
+            Some(Order::Newer(_) | Order::Unknown(_)) => self.has_old_disk(),
+            Some(Order::NotNewer(_)) | None => false,
+        }
+    }
+
+    fn has_old_disk(&self) -> bool {
+        self.restarted().is_some_and(|it| it.has_old_disk)
     }
 
     fn standbys<'a>(&'a self, core: &'a Core) -> impl Iterator<Item = &'a Replica> {
@@ -109,12 +127,16 @@ impl Master {
     }
 
     /// Starts a check for a parked master whose restart this sentinel has not seen. Otherwise it
-    /// would open that master without a look at the standby.
+    /// would open that master without a look at the replicas. A lost checkpoint starts one too.
     pub(super) fn check_parked_master(&mut self, core: &Core) {
-        let is_unchecked = self.awaits_opening() && self.restarts.is_unchecked(&self.server.run_id);
+        let is_parked = self.awaits_opening() && !self.replicas.is_empty();
+        let has_loss = self.server.loaded.lost.is_some() && !self.server.loaded.is_checked;
+        let is_unchecked =
+            (is_parked || has_loss) && self.restarts.is_unchecked(&self.server.run_id);
+        self.server.loaded.is_checked = true;
         // A master with the sealed files of its last clean stop has every write, so it needs no
         // check.
-        if is_unchecked && !self.has_sealed_data() && self.standbys(core).next().is_some() {
+        if is_unchecked && !self.has_sealed_data() {
             self.restarts.begin_without_history(core.now);
         }
     }
@@ -182,6 +204,7 @@ impl Master {
                 false => String::new(),
             },
             copies,
+            has_old_disk: self.has_old_disk(),
             opened_in_doubt: doubt.map(|(at, standbys)| (millis(at), standbys)),
         }
     }
@@ -189,7 +212,7 @@ impl Master {
     /// Refuses a replica whose promotion accepts a loss, if a standby may have the lost writes.
     pub(crate) fn refusal_by_standby(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
         let may_be_ahead = |standby: &&Replica| {
-            let order = copies::compare_rivals(self.rivals(standby, replica));
+            let order = rivals::compare(self.rivals(standby, replica));
             // This says what a candidate is measured by, and is unrelated to `Hold::Evidence`.
             match self.evidence() {
                 // The master is down, and may return with all writes. Waiting loses nothing, so
@@ -212,26 +235,11 @@ impl Master {
                 Evidence::Link => false,
             }
         };
-        let addr = &self.standbys(core).find(may_be_ahead)?.server.node.shown;
+        let mut standbys = self.standbys(core).filter(|it| self.is_distant(core, it));
+        let addr = &standbys.find(may_be_ahead)?.server.node.shown;
         let text = format!(
             "the standby replica {addr} {MAY_BE_AHEAD}; only a forced promotion accepts the loss"
         );
         Some(Unfit::lossy(unfit::NEEDS_FORCE, text))
-    }
-
-    fn rivals(&self, standby: &Replica, candidate: &Replica) -> Rivals {
-        let reports = standby.info().zip(candidate.info());
-        // While a server loads a full sync, it still shows the ids of the data that it has dropped.
-        // A candidate that loads is refused anyway.
-        let in_one_stream = reports
-            .filter(|(theirs, own)| theirs.data.history == own.data.history && !theirs.loading);
-        Rivals {
-            offsets: in_one_stream.map(|(theirs, own)| (theirs.data.offset, own.data.offset)),
-            leads: self.lead_of(standby).zip(self.lead_of(candidate)),
-            // It was a member, and its files are no shorter than before its restart. If nothing
-            // else orders the two, that permits its promotion.
-            is_candidate_whole: !self.in_sync.excludes(candidate)
-                && candidate.server.aof.is_whole(),
-        }
     }
 }

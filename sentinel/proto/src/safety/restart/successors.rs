@@ -61,7 +61,7 @@ impl Master {
             && self.in_sync.set().is_some()
             && !self.in_sync.excludes(replica)
             && replica.info().is_some_and(|info| info.aof_bytes.is_some())
-            && !replica.server.aof.has_lost_writes()
+            && !(replica.server.aof.has_lost_writes() || self.lacks_checkpoints(replica))
             && self.restarts.lost_data().is_some()
             && self.shows_more(core, replica)
     }

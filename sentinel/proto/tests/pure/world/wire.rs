@@ -1,5 +1,6 @@
 //! Executes effects: connections, commands and answers.
 
+use codis_core::identity::Announcement;
 use codis_sentinel_proto::{WriteProbe, WriteRefusal};
 
 use super::*;
@@ -88,6 +89,25 @@ impl World {
         }
         self.refresh_replicas();
         self.reply(socket, generation, id, reply);
+    }
+
+    /// Delivers a checkpoint to the sentinels that have subscribed at a server.
+    pub(crate) fn announce(&mut self, at: &Addr, announced: &Announcement) {
+        for (socket, (generation, to)) in self.sockets.clone() {
+            if socket.2 == Channel::PubSub && to == *at {
+                let (link, announced) = (socket.1, announced.clone());
+                let input = Input::Checkpoint { link, announced };
+                self.arrive(LATENCY, Arrival::OnSocket(socket, generation, input));
+            }
+        }
+    }
+
+    /// Restarts a sentinel that has stored its last checkpoint.
+    pub(crate) fn restart_with_checkpoints(&mut self, n: usize) {
+        let stored = self.sentinels[n].machine.checkpoints().next();
+        let stored = stored.expect("it has a checkpoint").1.clone();
+        self.restart(n, 7 + n as u64);
+        self.sentinels[n].machine.restore_checkpoint(NAME, stored);
     }
 
     /// Completes a hand-over, if the replica has caught up.
