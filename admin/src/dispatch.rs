@@ -122,13 +122,15 @@ async fn run_import(
             ref source,
             cut_over,
             dry_run,
+            ref accept,
         } => {
             let options = import::Options {
                 cut_over,
                 dry_run,
                 as_json,
             };
-            import::run(dashboard, source, options).await
+            let accepted = codis_transfer::Accepted::Words(accept.iter().cloned().collect());
+            import::run(dashboard, source, options, &accepted).await
         }
     }
 }

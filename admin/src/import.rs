@@ -31,12 +31,12 @@ use claim::Claim;
 use codis_runtime::peer::{self, Login};
 use codis_runtime::secret::Secret;
 use codis_runtime::signals::{self, SIGHUP, SIGINT, SIGTERM, Signals};
-use codis_transfer::{Error, Manifest, Names, Obstacle, Progress};
+use codis_transfer::{Accepted, Error, Manifest, Names, Obstacle, Progress};
 use comparison::report;
 use evictions::Evictions;
 use futures_util::future::{FutureExt as _, join_all, select_all};
 use masters::{Masters, PinsChanged};
-use pause::{Pause, SWITCH};
+use pause::Pause;
 use running::{Purpose, Running};
 use sentinels::Danger;
 use sources::Source;
@@ -66,12 +66,13 @@ pub(crate) async fn run(
     dashboard: &Dashboard,
     source: &command::Source,
     options: Options,
+    accepted: &Accepted,
 ) -> anyhow::Result<Answer> {
     let (mut sources, product) = open(source).await?;
     sources::count_transfers(&mut sources).await?;
     let mut signals = stop_signals().context("install signal handlers")?;
     let outcome = tokio::select! {
-        outcome = import(dashboard, options, &mut sources, &product) => outcome,
+        outcome = import(dashboard, (options, accepted), &mut sources, &product) => outcome,
         signal = signals.next() => {
             Err(anyhow!("interrupted by {}", signals::name(signal)).context(Incomplete))
         }
@@ -100,7 +101,7 @@ async fn resume(sources: &[Source]) {
 
 async fn import(
     dashboard: &Dashboard,
-    options: Options,
+    (options, accepted): (Options, &Accepted),
     sources: &mut [Source],
     product: &Login,
 ) -> anyhow::Result<Answer> {
@@ -115,7 +116,7 @@ async fn import(
     // No other import has this name. Each attempt kills the connections of the previous one.
     let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let name = format!("import-{}-{}", std::process::id(), began.as_nanos());
-    let found = preflight::run(sources, product, &first, is_asked).await?;
+    let found = preflight::run(sources, (product, &first), accepted, is_asked).await?;
     ensure!(
         found.obstacles.is_empty(),
         "the preflight failed, and nothing was changed:\n{}{}",
@@ -141,6 +142,7 @@ async fn import(
         name: &name,
         unfinished: Unfinished::mark(sources, (&first, product)).await?,
         manifests,
+        accepted,
         is_asked,
     };
     import.retry(&first).await.map_err(|error| {
@@ -211,6 +213,7 @@ struct Import<'a> {
     unfinished: Unfinished,
     /// One for each source.
     manifests: Vec<Arc<Manifest>>,
+    accepted: &'a Accepted,
     /// The cut-over needs a confirmation at the terminal.
     is_asked: bool,
 }
@@ -265,11 +268,8 @@ impl Import<'_> {
 
     /// Asks until the operator confirms the cut-over while no sentinel can replace a source.
     async fn confirm(&self) -> anyhow::Result<()> {
-        let question = format!(
-            "everything is copied, and what clients write is followed. Press Enter to cut over: \
-             the source then takes no writes for {} s",
-            SWITCH.as_secs()
-        );
+        let question = "everything is copied, and what clients write is followed. Press Enter to \
+                        cut over: the source then takes no more writes";
         let mut checked = self.check_sentinels().await;
         loop {
             if let Err(error) = checked {
@@ -280,7 +280,7 @@ impl Import<'_> {
                     "codis-admin: not ready for the cut-over: {error}\n"
                 ));
             }
-            confirm::ask(&question).await.context(Incomplete)?;
+            confirm::ask(question).await.context(Incomplete)?;
             checked = self.check_sentinels().await;
             if checked.is_ok() {
                 return checked;
@@ -332,7 +332,7 @@ impl Import<'_> {
             };
             copies.spawn(Running::copy(
                 source.route(self.product),
-                purpose,
+                (purpose, self.accepted.clone()),
                 shown,
                 masters.clone(),
             ));
@@ -398,9 +398,8 @@ impl Import<'_> {
                 ""
             };
             note(&format!(
-                "codis-admin: the product has all data{except}: point clients to its proxies \
-                 within {} s\n",
-                SWITCH.as_secs()
+                "codis-admin: the product has all data{except}: point clients to its proxies\n{}",
+                pause.describe()
             ));
         }
         Ok(answer)

@@ -1,5 +1,6 @@
 //! What an operator requests: changes of several steps, and searches.
 
+pub(crate) mod assignments;
 pub(crate) mod groups;
 pub(crate) mod hosts;
 pub(crate) mod inspect;

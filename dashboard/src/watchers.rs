@@ -3,6 +3,7 @@
 //! The [`pollers`] only read. The others keep one property of the peers in line with the records.
 
 pub(crate) mod backups;
+pub(crate) mod contents;
 pub(crate) mod fsync;
 pub(crate) mod health;
 pub(crate) mod membership;

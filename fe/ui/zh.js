@@ -240,6 +240,8 @@ export const ZH = {
   "Cancelled the migration of slots {a} to {b}": "取消了 slot {a} 至 {b} 的迁移",
   "Resumed migration": "恢复了迁移",
   "Paused migration": "暂停了迁移",
+  "Accepted {a} for migrations": "已为迁移接受 {a}",
+  "Withdrew the consent to {a}": "已撤回对 {a} 的同意",
   "Added proxy {a}": "添加了 proxy {a}",
   "Brought proxy {a} online": "将 proxy {a} 上线",
   "Removed proxy {a}": "移除了 proxy {a}",

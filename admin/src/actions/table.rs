@@ -70,7 +70,7 @@ pub static ACTIONS: &[Action] = &[
     dashboard("slots-assign")
         .needs(&["beg", "end"])
         .one_of(&["gid", "offline"])
-        .may(&["confirm"]),
+        .may(&["confirm", "force"]),
     dashboard("slots-status"),
     dashboard("create-proxy").needs(&["addr"]),
     dashboard("online-proxy").needs(&["addr"]),

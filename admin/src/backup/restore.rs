@@ -326,6 +326,9 @@ impl Restore<'_> {
             let selected = self.select(job).await?;
             outcome.doubts.extend(selected.group.doubt.clone());
             self.add_needs(&selected, &mut needs).await?;
+            outcome
+                .doubts
+                .extend(self.name_caveats(job, &selected).await?);
             // A lost group cannot have all the keys of the right time.
             let is_of_loss = self.wanted.slots.is_some() && self.wanted.missing;
             keys += selected.keys + if is_of_loss { 0 } else { selected.present };

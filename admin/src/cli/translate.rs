@@ -120,6 +120,7 @@ fn dashboard(verb: &str, form: &str, options: &Options) -> anyhow::Result<Dashbo
             source: source()?,
             cut_over: options.has("cut-over"),
             dry_run: options.has("dry-run"),
+            accept: Vec::new(),
         }),
         "verify" => Cmd::Import(ImportCommand::Verify(source()?)),
         _ => Cmd::Group(group(verb, options)?),
@@ -185,6 +186,7 @@ fn slots(action: &str, options: &Options) -> anyhow::Result<SlotsCommand> {
             slots: options.range()?,
             to: options.number("gid"),
             offline: options.has("offline"),
+            force: options.has("force"),
             confirm,
         },
         "rebalance" => SlotsCommand::Rebalance {

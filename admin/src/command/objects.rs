@@ -199,7 +199,7 @@ pub(crate) enum SlotsCommand {
         /// Wait until the slots have migrated
         #[arg(long, requires = "confirm")]
         wait: bool,
-        /// Even if a target could not serve writes
+        /// Even if a target could not serve writes, or would be nearly full
         #[arg(long)]
         force: bool,
     },
@@ -230,6 +230,17 @@ pub(crate) enum SlotsCommand {
         /// Apply the change [default: only print it]
         #[arg(long)]
         confirm: bool,
+        /// Even if clients would no longer see keys of these slots
+        #[arg(long)]
+        force: bool,
+    },
+    /// Let migrations continue although their copies may lack something
+    Accept {
+        /// The word that the stopped migration names, such as compaction-rules
+        word: String,
+        /// Withdraw this consent
+        #[arg(long)]
+        unset: bool,
     },
     /// Delete the keys that a group still has of slots that other groups serve
     Discard {
@@ -371,6 +382,9 @@ pub(crate) enum ImportCommand {
         /// Check the source and the cluster, report, and change nothing
         #[arg(long)]
         dry_run: bool,
+        /// Import although the copy may lack what this word of a refusal names
+        #[arg(long, value_name = "WORD")]
+        accept: Vec<String>,
     },
     /// Compare the data of the source with that of the cluster
     Verify(Source),

@@ -72,8 +72,16 @@ pub(crate) async fn run(
         SlotsCommand::SetDisabled(value) => put(dashboard, "disabled", &[value]).await,
         SlotsCommand::Interval { micros } => put(dashboard, "interval", &[micros]).await,
         SlotsCommand::Assign {
-            slots, to, confirm, ..
-        } => assign(dashboard, slots, to, confirm).await,
+            slots,
+            to,
+            confirm,
+            force,
+            ..
+        } => assign(dashboard, slots, to, (confirm, force)).await,
+        SlotsCommand::Accept { ref word, unset } => {
+            let parameters = [word.as_str(), super::flag(!unset)];
+            dashboard.put("slots/action/accept", &parameters).await
+        }
     }
 }
 
@@ -82,7 +90,7 @@ async fn assign(
     dashboard: &Dashboard,
     slots: Slots,
     group: Option<u32>,
-    confirm: bool,
+    (confirm, force): (bool, bool),
 ) -> anyhow::Result<Answer> {
     let (beg, end) = slots.bounds();
     ensure!(
@@ -111,6 +119,7 @@ async fn assign(
     } else {
         dashboard.path("slots/assign", &[])
     };
+    let path = path + if force { "" } else { "?check=keys" };
     send(dashboard, &path, &slots)
         .await
         .map_err(failed_to(format!("assign slots {beg} to {end}")))?;

@@ -6,9 +6,12 @@ use anyhow::{Context as _, ensure};
 use codis_core::api::{EVICTION_FIELD, Stats};
 use codis_core::model::ActionState;
 use codis_core::pins::Pins;
+use codis_core::server_version::ServerVersion;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_runtime::peer::Login;
-use codis_transfer::{Slots, Survey};
+use codis_transfer::{Accepted, Caveat, Search, Slots, Survey, find_caveats};
+
+use super::sources::{self, Source};
 
 /// The master of each slot, and the pins that decide the slot of a key.
 #[derive(Clone, Debug)]
@@ -85,6 +88,31 @@ impl Masters {
             survey.discount_evictable(login).await?;
         }
         Ok(survey)
+    }
+
+    /// Returns the first caveat of each kind that a copy of `source` to them has.
+    pub(crate) async fn caveats(
+        &self,
+        source: &Source,
+        login: &Login,
+        accepted: &Accepted,
+    ) -> anyhow::Result<Vec<Caveat>> {
+        let mut targets = Vec::new();
+        for addr in self.addrs() {
+            let info = sources::info(addr, login).await?;
+            targets.extend(ServerVersion::read(|name| {
+                info.get(name).map(String::as_str)
+            }));
+        }
+        let search = Search {
+            source: source.server(),
+            slots: &Slots::new(&self.pins, self.by_slot.keys().copied()),
+            targets: &targets,
+            accepted,
+        };
+        let (found, mut words) = (find_caveats(search).await?, BTreeSet::new());
+        let caveats = found.into_iter().map(|(_, caveat)| caveat);
+        Ok(caveats.filter(|it| words.insert(it.word())).collect())
     }
 
     /// Returns the address of each master once.

@@ -6,11 +6,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use codis_core::escape::shell_word;
 
 use super::sources::Source;
 
-/// How long writes stay paused after a successful import: the time to switch the clients.
-pub(crate) const SWITCH: Duration = Duration::from_secs(300);
+/// The pause after a successful import: about 30 years. A forgotten client must never get a reply
+/// to a write that the product lacks.
+const FOREVER: Duration = Duration::from_secs(1_000_000_000);
 /// How long a pause lasts unless it is renewed.
 const LEASE: Duration = Duration::from_secs(20);
 const RENEW_EVERY: Duration = Duration::from_millis(500);
@@ -85,9 +87,27 @@ impl<'a> Pause<'a> {
         self.renew(LEASE).await
     }
 
-    /// Checks for the last time, and starts the time to switch the clients.
+    /// Says how the operator reopens the sources.
+    pub(super) fn describe(&self) -> String {
+        let paused = self.0.iter().filter(|it| it.until.is_some());
+        let line = |Held { source, .. }: &Held<'_>| {
+            let (addr, (host, port)) = (&source.addr, source.addr.rsplit_once(':')?);
+            let host = shell_word(host.trim_matches(['[', ']']));
+            let sentinels = match source.sentinels.is_empty() {
+                true => "",
+                false => "  Stop its sentinels within a day, or they promote a replica\n",
+            };
+            Some(format!(
+                "codis-admin: {addr} takes no writes until it restarts, or you run: redis-cli -h \
+                 {host} -p {port} CLIENT UNPAUSE\n{sentinels}"
+            ))
+        };
+        paused.filter_map(line).collect()
+    }
+
+    /// Checks for the last time, and makes the pauses permanent.
     pub(super) async fn extend(&mut self) -> anyhow::Result<()> {
-        self.renew(SWITCH).await
+        self.renew(FOREVER).await
     }
 
     async fn renew(&mut self, span: Duration) -> anyhow::Result<()> {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use anyhow::{bail, ensure};
+use codis_core::escape::shell_word;
 use codis_runtime::peer::Login;
-use codis_transfer::{Error, Obstacle, Survey, Watcher, duplicates};
+use codis_transfer::{Accepted, Caveat, Error, Obstacle, Survey, Watcher, duplicates};
 use serde_json::{Value, json};
 
 use super::Masters;
@@ -75,8 +76,8 @@ pub(crate) async fn check_roles(
 /// `is_asked` before the cut-over, a source may keep its failover until then.
 pub(crate) async fn run(
     sources: &mut [Source],
-    product: &Login,
-    masters: &Masters,
+    (product, masters): (&Login, &Masters),
+    accepted: &Accepted,
     is_asked: bool,
 ) -> anyhow::Result<Report> {
     let (mut report, mut last_db) = (Report::default(), 0);
@@ -121,8 +122,20 @@ pub(crate) async fn run(
     survey_targets(&mut report, (sources, last_db), product, masters).await?;
     if is_readable {
         report.obstacles.extend(collisions(sources).await?);
+        for source in &*sources {
+            for caveat in masters.caveats(source, product, accepted).await? {
+                let (name, advice) = (&source.name, advice(&caveat));
+                report.obstacles.push(format!("{name}: {caveat}; {advice}"));
+            }
+        }
     }
     Ok(report)
+}
+
+/// Says how an import continues despite a caveat.
+pub(super) fn advice(caveat: &Caveat) -> String {
+    let word = caveat.word();
+    format!("`import run --accept {}` accepts that", shell_word(&word))
 }
 
 async fn survey_targets(

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_transfer::{
-    Copier, Done, Failure, Limits, Manifest, Name, Pace, Progress, Replacement, Request, Route,
+    Accepted, Copier, Done, Failure, Limits, Manifest, Name, Obstacle, Pace, Progress, Replacement,
+    Request, Route,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -47,7 +48,7 @@ impl Running {
     /// Copies the slots that have masters. Returns when the copy is in sync.
     pub(crate) async fn copy(
         route: Route,
-        purpose: Purpose,
+        (purpose, accepted): (Purpose, Accepted),
         (progress, name): (Arc<Progress>, Name),
         masters: Masters,
     ) -> anyhow::Result<Self> {
@@ -60,6 +61,7 @@ impl Running {
         });
         let copier = Copier::begin(route, name, pace, progress).await;
         let mut copier = copier.map_err(|why| error(Failure::of(&why)))?;
+        copier.accept(accepted);
         if masters.may_evict {
             copier.allow_eviction();
         }
@@ -156,6 +158,10 @@ impl Running {
 /// Converts a failure. An obstacle keeps its type, so that the import is not retried.
 pub(crate) fn error(failure: Failure) -> anyhow::Error {
     match failure {
+        Failure::Stopped(Obstacle::Caveat(caveat)) => {
+            let advice = super::preflight::advice(&caveat);
+            anyhow::Error::from(Obstacle::Caveat(caveat)).context(advice)
+        }
         Failure::Stopped(obstacle) => obstacle.into(),
         Failure::Late(why) | Failure::Lost(why) => anyhow!(why),
     }

@@ -60,6 +60,10 @@ pub(crate) async fn find(source: &Source) -> Result<Vec<Watcher>, codis_transfer
 }
 
 impl Known {
+    pub(super) fn is_empty(&self) -> bool {
+        self.add(Vec::new()).is_empty()
+    }
+
     /// Adds sentinels, and returns all.
     fn add(&self, found: Vec<Watcher>) -> Vec<Watcher> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);

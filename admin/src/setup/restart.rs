@@ -3,6 +3,7 @@
 mod back;
 mod copies;
 pub(crate) mod decide;
+mod elements;
 mod receipt;
 
 use std::time::Duration;
@@ -247,15 +248,13 @@ impl<'a> Step<'a> {
         if !seen.is_running() || self.command.force {
             return Ok(Some((None, Expected::Running)));
         }
-        let bundle = &self.survey.bundle;
-        let sentinels = (
-            bundle.layout.wanted.all_sentinels(),
-            bundle.secrets.require(Secret::Sentinel)?,
-        );
-        let deadline = waiting.deadline(Duration::ZERO);
+        let (bundle, deadline) = (&self.survey.bundle, waiting.deadline(Duration::ZERO));
+        let password = bundle.secrets.require(Secret::Sentinel)?;
+        let sentinels = (bundle.layout.wanted.all_sentinels(), password);
         let lock = Lock::take("restart", sentinels, deadline, &mut waiting).await?;
         // The last holder of the lock may have been killed right after it has stopped a process.
         sleep(POLLED_AFTER).await;
+        let mut is_scanned = false;
         let (mut has_handed_over, mut before, mut viewed) = (false, None, Instant::now());
         loop {
             let now = state_of(unit)?;
@@ -278,10 +277,20 @@ impl<'a> Step<'a> {
                 Err(error) if viewed.elapsed() < LEADS_AFTER => Err(error.to_owned()),
                 _ => decide::permit(&member, view, self.installed_version())?,
             };
-            let reason = match (
-                verdict,
-                view.ok().and_then(|it| decide::successor(&member, it)),
-            ) {
+            let verdict = match verdict {
+                Ok(()) if !is_scanned => {
+                    let scanned = self.check_elements(&member).await?;
+                    is_scanned = scanned.is_ok();
+                    // The scan may have taken long.
+                    if is_scanned && viewed.elapsed() > POLLED_AFTER {
+                        continue;
+                    }
+                    scanned
+                }
+                verdict => verdict,
+            };
+            let successor = view.ok().and_then(|it| decide::successor(&member, it));
+            let reason = match (verdict, successor) {
                 (Err(reason), _) => reason,
                 (Ok(()), Some((group, successor))) if !has_handed_over => {
                     (has_handed_over, before) = (true, view.ok().map(Redundancy::of));
@@ -299,6 +308,17 @@ impl<'a> Step<'a> {
             let reason = format!("{unit} must not stop yet: {reason}");
             waiting.pause(deadline, &[reason]).await?;
         }
+    }
+
+    /// Returns why the data of a server cannot be checked yet, and an error if it is unfit.
+    async fn check_elements(&self, member: &Member) -> anyhow::Result<Result<(), String>> {
+        let bundle = &self.survey.bundle;
+        let installed = host::server_program(bundle).and_then(|it| it.1.exact);
+        let Some((addr, installed)) = member.addr.as_ref().zip(installed) else {
+            return Ok(Ok(()));
+        };
+        let login = Login::with_password(bundle.secrets.require(Secret::Server)?);
+        elements::check(addr, &login, installed).await
     }
 
     fn installed_version(&self) -> codis_core::applies::Abilities {

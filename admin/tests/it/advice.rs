@@ -8,6 +8,7 @@ mod busy;
 mod causes;
 mod clients;
 mod connections;
+mod copies;
 mod description;
 mod findings;
 mod force;

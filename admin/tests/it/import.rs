@@ -1,5 +1,6 @@
 //! Data of other servers comes into a product while their clients write.
 
+pub(crate) mod caveats;
 mod conditions;
 mod cut_over;
 mod files;

@@ -25,6 +25,7 @@ pub mod oracle;
 pub mod plain;
 pub mod process;
 pub mod product;
+pub mod proxy_double;
 pub mod redis;
 mod remote;
 pub mod repeat;

@@ -11,6 +11,7 @@ use codis_topom::edit::{self};
 use super::call::Call;
 use super::{App, Reply};
 use crate::base::failure::Failure;
+use crate::operations::hosts;
 use crate::operations::rebalance::{self, By, Goal};
 
 /// Returns the routes of migrations.
@@ -37,6 +38,7 @@ pub(crate) fn routes() -> Router<App> {
         )
         .route("/slots/action/interval/{xauth}/{value}", put(interval))
         .route("/slots/action/disabled/{xauth}/{value}", put(disabled))
+        .route("/slots/action/accept/{xauth}/{word}/{value}", put(accept))
         .route("/slots/rebalance/{xauth}/{confirm}", put(rebalance))
 }
 
@@ -101,6 +103,17 @@ async fn disabled(call: Call) -> Reply {
         .await
 }
 
+async fn accept(call: Call) -> Reply {
+    let (word, value) = (call.text("word")?.to_owned(), call.flag("value")?);
+    if value && !codis_transfer::Caveat::is_word(&word) {
+        return Err(Failure::new(
+            "no migration stops for that word: codis-admin status shows the right one",
+        ));
+    }
+    call.edit(move |cluster| edit::set_accepted(cluster, &word, value))
+        .await
+}
+
 /// Responds with the plan, and queues its migrations if it is confirmed.
 async fn rebalance(call: Call, uri: Uri) -> Reply {
     let confirmed = call.flag("confirm")?;
@@ -115,8 +128,12 @@ async fn rebalance(call: Call, uri: Uri) -> Reply {
     };
     let mut warnings = Vec::new();
     let plan = if confirmed {
-        let targets = rebalance::plan(&call.context, goal).await?.into_values();
-        warnings = call.judge(|it| targets.for_each(|group| it.send_slots(group)))?;
+        let plan = rebalance::plan(&call.context, goal).await?;
+        let mut harms = hosts::harms(&call.context, |product| {
+            plan.values().for_each(|group| product.send_slots(*group));
+        });
+        harms.extend(rebalance::overfilled(&call.context, &plan).await);
+        warnings = call.accept(harms)?;
         rebalance::carry_out(&call.context, call.audit(), goal).await?
     } else {
         rebalance::plan(&call.context, goal).await?

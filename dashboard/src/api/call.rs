@@ -32,6 +32,8 @@ pub(super) struct Call {
     /// How long the call waits for the proxies to confirm slots.
     pub patience: Duration,
     is_checked: bool,
+    /// The call has `?check=keys`, so it must not hide keys. Any other harm is a warning.
+    pub guards_keys: bool,
 }
 
 impl Authorized {
@@ -82,11 +84,15 @@ impl Call {
     pub(crate) fn accept(&self, harms: Vec<String>) -> Result<Vec<String>, Failure> {
         match self.is_checked && !harms.is_empty() {
             false => Ok(harms),
-            true => Err(Failure::new(format!(
-                "nothing was changed, because {}; --force accepts that",
-                harms.join("; ")
-            ))),
+            true => Err(Self::refusal(&harms)),
         }
+    }
+
+    pub(super) fn refusal(harms: &[String]) -> Failure {
+        let harms = harms.join("; ");
+        Failure::new(format!(
+            "nothing was changed, because {harms}; --force accepts that"
+        ))
     }
 
     /// Returns the caller, for the audit log.
@@ -154,6 +160,7 @@ impl FromRequestParts<App> for Call {
             context,
             authorized,
             patience,
+            guards_keys: query.clone().any(|it| it == "check=keys"),
             is_checked: query.any(|it| it == "check=1"),
         })
     }

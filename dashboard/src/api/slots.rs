@@ -11,7 +11,7 @@ use codis_topom::edit::{self};
 use super::call::Call;
 use super::mappings::Mappings;
 use super::{App, Reply};
-use crate::operations::groups;
+use crate::operations::{assignments, groups};
 use crate::peers::slot_copies;
 
 /// Returns the routes of slots.
@@ -43,12 +43,22 @@ async fn change(
     let context = &call.context;
     let ids: Vec<u16> = slots.iter().map(|slot| slot.id).collect();
     let before = context.state.cluster();
+    if call.guards_keys {
+        let hidden = assignments::hidden_keys(context, &before, &slots).await;
+        if !hidden.is_empty() {
+            return Err(Call::refusal(&hidden));
+        }
+    }
     let warnings = call.judge(|product| {
         for new in &slots {
             product.assign_slot(
                 before.slot(new.id).map_or(0, |it| it.group_id),
                 new.group_id,
             );
+        }
+        // The search above is exact.
+        for group in product.groups.values_mut() {
+            group.may_have_keys &= !call.guards_keys;
         }
     })?;
     let stored = context

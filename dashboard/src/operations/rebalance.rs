@@ -66,6 +66,30 @@ pub(crate) async fn forecast(
     Ok(memory.forecast(&context.state.cluster(), plan))
 }
 
+/// Describes each group that a plan would fill nearly to its limit. A cache is always that full.
+pub(crate) async fn overfilled(context: &Context, plan: &Plan) -> Vec<String> {
+    let groups = match forecast(context, plan).await {
+        _ if plan.is_empty() => return Vec::new(),
+        Ok(groups) => groups,
+        Err(error) => return vec![format!("the memory of the groups is unknown ({error})")],
+    };
+    let cluster = context.state.cluster();
+    let is_cache = |group| {
+        let info = context.polls.server(cluster.master(group));
+        let policy = info.as_ref().and_then(|it| it.get("maxmemory_policy"));
+        context.settings.migration_allow_eviction && policy.is_some_and(|it| it != "noeviction")
+    };
+    let gains =
+        |it: &&MemoryForecast| plan.values().any(|to| *to == it.group) && !is_cache(it.group);
+    let describe = |it: &MemoryForecast| {
+        let (group, percent) = (it.group, it.overfull_percent()?);
+        Some(format!(
+            "group {group} would use about {percent} % of its maxmemory"
+        ))
+    };
+    groups.iter().filter(gains).filter_map(describe).collect()
+}
+
 /// What a plan is made from.
 enum Basis {
     Weights(Weights),

@@ -24,7 +24,11 @@ pub(crate) async fn read(peer: &mut Peer) -> Result<BTreeMap<u32, u64>, peer::Er
 /// # Errors
 /// See [`peer::Error`].
 pub(crate) async fn has_slot(peer: &mut Peer, pins: &Pins, slot: u16) -> Result<bool, peer::Error> {
-    let slots = Slots::new(pins, SlotId::new(slot));
+    has_keys(peer, &Slots::new(pins, SlotId::new(slot))).await
+}
+
+/// Like [`has_slot`], for any of several slots.
+pub(crate) async fn has_keys(peer: &mut Peer, slots: &Slots) -> Result<bool, peer::Error> {
     let databases = read(peer).await?.into_keys();
     for db in databases.filter(|db| slots.has_database(*db)) {
         let () = peer.call(redis::cmd("SELECT").arg(db)).await?;

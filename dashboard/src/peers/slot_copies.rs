@@ -83,7 +83,7 @@ impl Copies {
              `codis-admin slots discard {slot} --from {group} --confirm`, and the migration \
              starts. If they are the slot's data, as after an assignment without a migration, \
              serve them instead of the owner's keys: run `codis-admin slots cancel {slot}` and \
-             then `codis-admin slots assign {slot} --to {group} --confirm`"
+             then `codis-admin slots assign {slot} --to {group} --confirm --force`"
         ))
     }
 

@@ -305,6 +305,12 @@ impl Polls {
         found
     }
 
+    /// Returns true if a proxy on record has answered as one of Codis 3.2.
+    pub(crate) fn has_foreign_proxy(&self, cluster: &Cluster) -> bool {
+        let release = |proxy: &Proxy| self.notes().proxies.get(&proxy.token).map(|it| it.release);
+        (cluster.proxies()).any(|it| release(it) == Some(Release::Foreign))
+    }
+
     /// Returns the protections of the proxies that answer and are online.
     pub(crate) fn proxy_protections(&self) -> Vec<ProxyProtections> {
         let reported = self.notes().proxies.clone();

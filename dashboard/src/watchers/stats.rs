@@ -166,6 +166,7 @@ fn add_findings(context: &Context, cluster: &Cluster, judge: &mut Judge, stats: 
         acknowledged: Some(&cluster.maintenance().acknowledged),
         doubted_slots: doubted.len(),
         losses: &context.polls.losses(),
+        emptied: super::contents::emptied(context, cluster),
         unbound: &context.polls.unbound(),
         settings: &context.polls.setting_differences(),
         certificates: &context.polls.certificates(),

@@ -4,8 +4,9 @@ use codis_core::epoch::Epoch;
 use codis_core::json;
 use codis_core::records::GroupTopology;
 
-use crate::doubles::{ProxyDouble, SentinelDouble};
+use crate::doubles::SentinelDouble;
 use codis_bed::product::{Bed, Dashboard, Redis, until};
+use codis_bed::proxy_double::ProxyDouble;
 
 /// A group of three, a proxy, and a sentinel whose pair (5, second server) is adopted.
 async fn at_epoch_five(bed: &Bed) -> (Dashboard, [Redis; 3], SentinelDouble, ProxyDouble) {

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use codis_core::xauth;
 use futures_util::future::join_all;
 
-use crate::doubles::ProxyDouble;
 use codis_bed::product::{Answer, Bed, PRODUCT, Product, call};
+use codis_bed::proxy_double::ProxyDouble;
 
 /// The time limit for the response to an invalid request.
 const ANSWER_MAX: Duration = Duration::from_secs(10);

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use codis_core::epoch::Epoch;
 
-use crate::doubles::{ProxyDouble, SentinelDouble};
+use crate::doubles::SentinelDouble;
 use codis_bed::product::{Bed, Dashboard, Redis, until};
+use codis_bed::proxy_double::ProxyDouble;
 
 /// A call that waited for the hung proxy would not return before the check. The limit only allows
 /// for a busy machine.

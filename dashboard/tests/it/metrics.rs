@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use rustix::process::Signal;
 
-use crate::doubles::ProxyDouble;
 use codis_bed::product::{Bed, Dashboard, call, figure, until};
+use codis_bed::proxy_double::ProxyDouble;
 
 async fn scrape(dashboard: &Dashboard) -> String {
     let answer = call(&dashboard.addr, "GET", "/metrics", "").await.unwrap();

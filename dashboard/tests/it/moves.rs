@@ -27,6 +27,7 @@ use codis_core::model::{ActionState, SlotMapping};
 use codis_bed::double::Double;
 use codis_bed::plain::Server;
 use codis_bed::product::{Bed, Builder, Dashboard, Product, Proxy, call, until};
+use codis_bed::proxy_double::ProxyDouble;
 use load::{Load, keys_of};
 
 /// Slots that move in a test, and the keys of each.
@@ -93,6 +94,10 @@ impl Migration {
     async fn of(settings: &str, kinds: &[Kind]) -> Self {
         let (builder, sites) = Self::describe(kinds);
         let product = builder.settings(settings).start().await;
+        // Keys move by commands only beside a proxy of Codis 3.2.
+        if kinds.iter().all(|it| *it == Kind::Codis) {
+            ProxyDouble::join(&product.board).await;
+        }
         Self { product, sites }
     }
 
@@ -100,6 +105,7 @@ impl Migration {
     async fn around(bed: Bed, board: Dashboard) -> Self {
         let (builder, sites) = Self::describe(&[Kind::Codis; 2]);
         let product = builder.start_with(bed, board).await;
+        ProxyDouble::join(&product.board).await;
         Self { product, sites }
     }
 
@@ -249,6 +255,24 @@ async fn slots_move_under_load(settings: &str) {
 #[codis_bed::test(flavor = "multi_thread")]
 async fn slots_move_semi_asynchronously_under_load() {
     slots_move_under_load("migration_async_numkeys = 2\n").await;
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
+async fn codis_servers_get_whole_copies_once_all_proxies_are_ours() {
+    let (builder, sites) = Migration::describe(&[Kind::Codis; 2]);
+    let product = builder.start().await;
+    let stage = Migration { product, sites };
+    let load = stage.load();
+    load.warm_up();
+    let path = format!("slots/action/create-range/X/0/{}/2", SLOTS.end - 1);
+    stage.board.put(&path).await;
+    stage.moved_to(2).await;
+    load.go_on();
+    assert_eq!(
+        stage.sites[0].double.knobs().seen("SLOTSMGRTTAGSLOT-ASYNC"),
+        0
+    );
+    stage.late_keys(load, false).await;
 }
 
 #[codis_bed::test(flavor = "multi_thread")]

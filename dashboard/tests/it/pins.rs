@@ -13,7 +13,7 @@ use codis_runtime::peer::{Error, Peer};
 use futures_util::future::{join, join_all};
 use redis::FromRedisValue;
 
-use crate::doubles::ProxyDouble;
+use codis_bed::proxy_double::ProxyDouble;
 
 const ANSWER_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 

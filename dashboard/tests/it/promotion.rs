@@ -6,8 +6,8 @@ use codis_core::model::ActionState;
 use codis_core::records::GroupTopology;
 use rustix::process::Signal;
 
-use crate::doubles::ProxyDouble;
 use codis_bed::product::{Bed, Redis, redis_call, until};
+use codis_bed::proxy_double::ProxyDouble;
 
 async fn follows(server: &Redis, master: &Redis) -> bool {
     let port = master.addr.rsplit(':').next().map(str::to_owned);

@@ -1,6 +1,6 @@
 //! Proxies register, restart and leave.
 
-use crate::doubles::ProxyDouble;
+use codis_bed::proxy_double::ProxyDouble;
 
 use codis_bed::product::{Bed, call, until};
 

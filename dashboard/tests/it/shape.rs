@@ -8,8 +8,8 @@ use codis_bed::wait::WAIT_MAX;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::doubles::ProxyDouble;
 use codis_bed::product::Bed;
+use codis_bed::proxy_double::ProxyDouble;
 
 /// A line for each member: `=` one of the original, `+` one of ours. Names that depend on the
 /// cluster are `*`, elements of lists `[]`.

@@ -1,5 +1,6 @@
 //! Decisions about single servers: their ids, settings, syncs and health.
 
+pub mod contents;
 pub mod fsync;
 pub mod identities;
 pub mod orders;

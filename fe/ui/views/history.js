@@ -7,8 +7,8 @@ import { badge, empty, filter, loaded, matches, paged, section, table } from "..
 import { href } from "../route.js";
 
 /**
- * Folds the changes of each call into it, and drops what changed nothing: a plan that was only shown, and
- * an election that kept the master.
+ * Folds the changes of each call into it, and drops what changed nothing: a plan that was only shown, an
+ * election that kept the master, and the note that a group has keys.
  * @param {Entry[]} entries oldest first
  */
 export function folded(entries) {
@@ -17,7 +17,7 @@ export function folded(entries) {
   for (const entry of entries) {
     const keptMaster = entry.what.startsWith("adopt ")
       && !entry.records?.some(({ before, after }) => before?.servers?.[0]?.server !== after?.servers?.[0]?.server);
-    if (keptMaster || entry.what === "slots/rebalance/0") continue;
+    if (keptMaster || entry.what === "slots/rebalance/0" || entry.what.startsWith("group/contents ")) continue;
     const own = rows.filter((row) => entry.kind === "call" && row.kind === "change"
       && row.from === entry.from && row.for === entry.for && row.what === entry.what);
     if (own.length) rows = rows.filter((row) => !own.includes(row));
@@ -55,6 +55,7 @@ export function describe({ what, order, to, from }) {
     "slots/action/cancel-range": (v) => t("Cancelled the migration of slots {a} to {b}", v),
     "slots/action/discard": (v) => t("Deleted the keys of slots {a} to {b} in group {c}", v),
     "slots/action/disabled": ({ a }) => (a === "0" ? t("Resumed migration") : t("Paused migration")),
+    "slots/action/accept": (v) => (v.b === "0" ? t("Withdrew the consent to {a}", v) : t("Accepted {a} for migrations", v)),
     "db/pin": (v) => t("Pinned database {a}", v),
     "db/unpin": (v) => t("Unpinned database {a}", v),
     "proxy/create": (v) => t("Added proxy {a}", v),

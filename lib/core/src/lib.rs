@@ -42,6 +42,7 @@ pub mod resp;
 pub mod rng;
 pub mod series;
 pub mod server_settings;
+pub mod server_version;
 pub mod sickness;
 pub mod sites;
 pub mod slot;

@@ -76,6 +76,9 @@ pub struct SlotActions {
     /// What the new owners of copied slots must still have for the old keys to be deleted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub flips: Vec<Flip>,
+    /// The words of what a copy may lack with the operator's consent.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted: BTreeSet<String>,
 }
 
 /// Slots that were copied to one master, and whose old keys are not deleted yet.
@@ -333,6 +336,27 @@ pub struct GroupIdentity {
     pub is_bound: bool,
     /// The `masteruser` that it has replaced.
     pub previous_user: String,
+    /// Whether the group has keys.
+    #[serde(skip_serializing_if = "Contents::is_unknown")]
+    pub contents: Contents,
+}
+
+/// What the dashboard has seen of the keys of a group (`docs/design/0065-checkpoints.md`).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Contents {
+    /// It owns slots, and its master has recently had keys.
+    pub has_keys: bool,
+    /// The last master that has started without files, and is known to have the group's keys.
+    pub blank_run: String,
+    /// When a master was last found to have lost them all, in seconds since 1970; 0 if never.
+    pub emptied_at: i64,
+}
+
+impl Contents {
+    fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// An operator has seen a finding.

@@ -162,6 +162,26 @@ fn writes_in_doubt(seen: &Observed<'_>, group: &Group) -> Option<Symptom> {
     is_in_doubt.then(symptom)
 }
 
+/// Reports a group that had keys, and whose servers have all started without their files.
+fn emptied(seen: &Observed<'_>, gid: u32) -> Option<Symptom> {
+    let at = *seen.facts.emptied.get(&gid)?;
+    let is_recent = seen
+        .facts
+        .now
+        .saturating_sub_unsigned(LOSS_SHOWN_FOR.as_secs())
+        < at;
+    is_recent.then(|| {
+        Symptom::of_group(Critical, Code::DataLost, gid)
+            .summary(format!(
+                "Group {gid} had keys, and its master has started without data files."
+            ))
+            .effect("All keys that the group had before are gone.")
+            .advice("Check that the disks of its servers are mounted, or restore a backup.")
+            .problem(Problem::DATA_LOST, "restart")
+            .began(at)
+    })
+}
+
 fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let lost = |gid, at| {
         Symptom::of_group(Critical, Code::DataLost, gid)
@@ -190,6 +210,7 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         );
     }
     for gid in seen.owners() {
+        out.extend(emptied(seen, gid));
         let monitors = seen.monitors(gid).into_iter().filter_map(|it| it.1);
         let losses = monitors.filter_map(|it| {
             Some((

@@ -109,6 +109,8 @@ pub struct Facts<'a> {
     pub doubted_slots: usize,
     /// Recent losses.
     pub losses: &'a [LostWrites],
+    /// When a group that had keys was found to serve from new disks, in Unix seconds.
+    pub emptied: BTreeMap<u32, i64>,
     /// The groups that cannot be bound.
     pub unbound: &'a [Unbound],
     /// The servers that lack a setting of the product.
@@ -354,8 +356,8 @@ impl Judge {
         }
     }
 
-    /// Keeps a proxy down from a failed poll until it is online. It starts offline, and an unrelated
-    /// change of the records must not hide that.
+    /// Keeps a proxy down from a failed poll until it is online. It starts offline, and an
+    /// unrelated change of the records must not hide that.
     fn follow_lost_proxies(&mut self, symptoms: &mut [Symptom]) {
         let known = std::mem::take(&mut self.lost_proxies);
         for symptom in symptoms.iter_mut().filter(|it| it.code == Code::ProxyDown) {

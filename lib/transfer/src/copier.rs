@@ -27,6 +27,7 @@ use codis_core::time::Time;
 use tokio::sync::mpsc;
 
 use crate::ages::{HotKeys, Measure};
+use crate::caveats::Accepted;
 use crate::error::Error;
 use crate::features::Features;
 use crate::fence::Name;
@@ -81,6 +82,7 @@ pub struct Copier {
     targets: Vec<Target>,
     /// Targets may evict keys to make room.
     may_evict: bool,
+    accepted: Accepted,
     /// Copies keep this age of their keys.
     measure: Option<Measure>,
     hot: HotKeys,
@@ -150,6 +152,7 @@ impl Copier {
             loading: None,
             targets: Vec::new(),
             may_evict: false,
+            accepted: Accepted::default(),
             measure: None,
             hot: HotKeys::default(),
             manifest: None,
@@ -183,6 +186,11 @@ impl Copier {
     pub fn confirm_by(&mut self, records: Arc<dyn Records>) {
         self.records = Some((records, Witness::new(self.route.target_login.clone())));
         self.machine.skip_replicas();
+    }
+
+    /// Continues despite these caveats. The caller must have searched the source for the others.
+    pub fn accept(&mut self, accepted: Accepted) {
+        self.accepted = accepted;
     }
 
     /// Lets targets evict keys to make room, as a full cache does all the time.

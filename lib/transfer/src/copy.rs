@@ -9,11 +9,14 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use bytes::Bytes;
 use codis_core::resp::Value;
 
+use crate::caveats::{Accepted, Caveat};
 use crate::features::Features;
 use crate::format;
 use crate::ledger::{Clock, Ledger};
 use crate::manifest::Manifest;
+use crate::obstacle::Unsupported;
 use crate::read::{Aspect, Keys, Outline, Read, command};
+use crate::snapshot::rdb::may_have_disputed;
 use crate::target::Argument::Word;
 use crate::target::{Target, Write};
 
@@ -56,6 +59,7 @@ pub(crate) struct Copy<'a> {
     pub todo: &'a mut VecDeque<Read>,
     /// The features of the source.
     pub features: Features,
+    pub accepted: &'a Accepted,
     /// The keys that may be deleted at the targets, if not all may.
     pub manifest: Option<&'a Manifest>,
     /// The arguments of the commands that were replicated during the read. The value of a key among
@@ -102,11 +106,17 @@ impl Copy<'_> {
 
     fn sizes(&mut self, keys: &Keys, sizes: &[Value]) {
         let whole_max = match (self.manifest, &keys.ages) {
+            _ if self.features.needs_dumps => usize::MAX,
             (Some(_), _) if self.ledger.has_cache => LARGE_IF_SERVED,
             (_, Some(_)) => LARGE_WITH_AGE,
             _ => LARGE,
         };
-        let aspect = if self.features.is_cluster || keys.ages.is_some() {
+        let Features {
+            is_cluster,
+            needs_dumps,
+            ..
+        } = self.features;
+        let aspect = if is_cluster || needs_dumps || keys.ages.is_some() {
             Aspect::Dump
         } else {
             Aspect::String
@@ -231,7 +241,7 @@ impl Copy<'_> {
                 }
                 continue;
             };
-            if format::version(&dump).is_some_and(|it| self.targets[target].refuses_format(it)) {
+            if self.needs_commands(target, (keys.db, key), &dump) {
                 let Some(string) = format::portable_string(&dump) else {
                     refused.push((key.clone(), Outline::Unknown));
                     continue;
@@ -248,6 +258,22 @@ impl Copy<'_> {
         self.read(keys, &again, Aspect::Dump);
         self.read_whole(keys, refused);
         Ok(copied)
+    }
+
+    /// Returns true if a target cannot restore a dump. Ends its copies if the key has a caveat, or
+    /// no commands can rebuild it.
+    fn needs_commands(&mut self, target: usize, (db, key): (u32, &[u8]), dump: &[u8]) -> bool {
+        let target = &mut self.targets[target];
+        let caveat = format::module_type(dump).and_then(|name| Caveat::of_type(db, key, &name));
+        if let Some(caveat) = caveat.filter(|it| !self.accepted.allows(it)) {
+            target.stop_for(caveat);
+        }
+        let is_refused = format::version(dump).is_some_and(|it| target.refuses_format(it))
+            || (target.features.misreads(self.features) && may_have_disputed(dump));
+        if is_refused && self.features.needs_dumps {
+            target.refuse(db, key, Unsupported::Dump);
+        }
+        is_refused
     }
 }
 

@@ -1,5 +1,8 @@
 //! The differences between servers that change how keys are copied.
 
+use codis_core::server_version::ServerVersion;
+
+use crate::caveats::has_unknown_module;
 use crate::link::field;
 
 /// A major and a minor version.
@@ -12,6 +15,10 @@ pub(crate) struct Features {
     pub has_field_ttls: bool,
     /// It is a node of a Redis Cluster, and refuses a command with keys of two of its slots.
     pub is_cluster: bool,
+    /// Its own version.
+    pub version: Option<ServerVersion>,
+    /// A key of any type may hold something that only its dump has.
+    pub needs_dumps: bool,
     /// The version of Redis whose commands it has. Valkey reports 7.2, from which it was forked.
     redis: Version,
     valkey: Option<Version>,
@@ -25,7 +32,12 @@ impl Features {
             Some((parts.next()?.ok()?, parts.next()?.ok()?))
         };
         let (redis, valkey) = (version("redis_version"), version("valkey_version"));
+        let version = ServerVersion::read(|name| field(info, name));
+        // Since Redis 8.6, a module can attach its own data to any key.
+        let has_attachments = redis >= Some((8, 6)) && has_unknown_module(info);
         Self {
+            version,
+            needs_dumps: has_attachments || !version.is_some_and(ServerVersion::is_known),
             has_field_ttls: match valkey {
                 Some(version) => version >= (9, 0),
                 None => redis.is_none_or(|version| version >= (7, 4)),
@@ -54,6 +66,22 @@ impl Features {
     /// Returns true if streams have settings for idempotent producers.
     pub(crate) fn has_stream_settings(self) -> bool {
         self.redis >= (8, 6)
+    }
+
+    /// Returns true if members of a set may have a TTL, which `SSCAN` does not show.
+    pub(crate) fn has_member_ttls(self) -> bool {
+        self.redis >= (8, 11)
+    }
+
+    /// Returns true if it has `BLESS`.
+    pub(crate) fn has_eviction_flags(self) -> bool {
+        self.redis >= (8, 11)
+    }
+
+    /// Returns true if it would crash on some elements in the dumps of `source`.
+    pub(crate) fn misreads(self, source: Self) -> bool {
+        let versions = self.version.zip(source.version);
+        versions.is_some_and(|(own, source)| !own.reads_elements_of(source))
     }
 
     /// Returns true if it has `HSETEX`.

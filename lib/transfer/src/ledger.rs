@@ -17,6 +17,7 @@ use std::time::Duration;
 use codis_core::command::Args;
 use codis_core::time::Time;
 
+use crate::caveats::Caveat;
 use crate::meaning::{self, Expiry, Meaning};
 use crate::pieces::{Followed, Pieces};
 use crate::slots::Slots;
@@ -140,6 +141,12 @@ impl Ledger {
             }
         }
         Verdict::Drop
+    }
+
+    /// Returns the caveat that a command of the stream causes, and the target of its key.
+    pub(crate) fn caveat_of<A: Args + ?Sized>(&self, args: &A) -> Option<(usize, Caveat)> {
+        let (key, caveat) = meaning::attaches(self.db, args)?;
+        Some((self.routes.of(self.db, key)?, caveat))
     }
 
     /// Forwards a command if all its keys go to one target, and are in sync or overwritten.

@@ -19,6 +19,7 @@
 //! refuses the source's `DUMP` format receives each value as the commands that rebuild it.
 
 mod ages;
+mod caveats;
 mod compare;
 mod copier;
 mod copy;
@@ -53,6 +54,7 @@ mod sweep;
 mod target;
 mod witness;
 
+pub use caveats::{Accepted, Caveat, ELEMENT_LENGTH, Search, find_caveats};
 pub use compare::{Comparison, Tally, compare, compare_filtered, compare_pinned};
 pub use copier::Copier;
 pub use duplicates::duplicates;

@@ -2,6 +2,8 @@
 
 use codis_core::command::{Args, Handling, lookup};
 
+use crate::caveats::{Caveat, NamedKey};
+
 /// The effect of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Meaning {
@@ -74,6 +76,17 @@ fn listed_keys<A: Args + ?Sized>(name: &[u8], args: &A) -> Option<Vec<usize>> {
         return None;
     }
     Some(command.keys().positions(args)?.collect())
+}
+
+/// If a command adds to a key of `db` what no dump has, returns that key and its caveat.
+pub(crate) fn attaches<A: Args + ?Sized>(db: u32, args: &A) -> Option<(&[u8], Caveat)> {
+    let of = |at, kind: fn(_) -> _| (args.get(at), kind(NamedKey::new(db, args.get(at))));
+    let is = |at, word: &[u8]| args.get(at).eq_ignore_ascii_case(word);
+    if is(0, b"TS.CREATERULE") {
+        Some(of(1, Caveat::Rules))
+    } else {
+        (is(0, b"BLESS") && is(1, b"SET")).then(|| of(2, Caveat::Blessed))
+    }
 }
 
 /// Returns true if a command changes its first key, and only reads the others.

@@ -4,6 +4,7 @@
 //! keys of all slots that are requested at the time. The caller supplies the records, the settings
 //! and the wording of advice through [`Product`].
 
+mod caveats;
 mod confirmations;
 mod copying;
 mod source;
@@ -19,6 +20,7 @@ use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
+use crate::caveats::Accepted;
 use crate::error::Error;
 use crate::fence::Names;
 use crate::obstacle::Obstacle;
@@ -26,6 +28,7 @@ use crate::pace::Limits;
 use crate::request::{Failure, Request};
 use crate::sweep::Act;
 use crate::witness::Witness;
+use caveats::Caveats;
 use confirmations::Confirmations;
 pub use copying::Copying;
 use source::Source;
@@ -47,6 +50,8 @@ pub trait Product: Debug + Send + Sync + 'static {
     fn limits(&self) -> Limits;
     /// Returns true if targets may evict keys to make room.
     fn allows_eviction(&self) -> bool;
+    /// Returns the caveats that the operator has accepted.
+    fn accepted(&self) -> Accepted;
     /// Returns the other servers in the group of a master.
     fn other_servers(&self, master: &str) -> Vec<String>;
     /// Returns the replicas that must have a copy before the group of a master may serve it.
@@ -105,6 +110,7 @@ pub struct Migrations<P> {
     shared: Arc<Shared<P>>,
     confirmations: Arc<Confirmations<P>>,
     sweeps: Arc<Sweeps<P>>,
+    caveats: Caveats,
     /// The copies that a copier has made and follows.
     followed: Mutex<BTreeMap<SlotId, Followed>>,
     sources: Mutex<BTreeMap<String, Source>>,
@@ -139,6 +145,7 @@ impl<P: Product> Migrations<P> {
             confirmations: Arc::new(Confirmations::new(shared.clone())),
             sweeps: Arc::new(Sweeps::new(shared.clone())),
             shared,
+            caveats: Caveats::default(),
             followed: Mutex::default(),
             sources: Mutex::default(),
             newest: Mutex::default(),
@@ -230,6 +237,9 @@ impl<P: Product> Migrations<P> {
         if let Some(reason) = self.shared.product.stop_reason(target).await {
             return Err(Failure::Lost(reason));
         }
+        // The copier must not wait for this search, since it may hold other slots.
+        let servers = [source, target];
+        self.caveats.check(&self.shared, call.slot, servers).await?;
         let queued = self.shared.product.leaving(source);
         // An idle task may end at this moment; the second attempt starts a new one.
         for _ in 0..2 {

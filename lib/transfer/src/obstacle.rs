@@ -1,5 +1,6 @@
 //! Failures that a retry does not fix.
 
+use crate::caveats::Caveat;
 use crate::error::{Error, Refusal};
 
 /// Begins the error of a migration that waits for the operator. codis-admin matches this text.
@@ -84,6 +85,9 @@ pub enum Obstacle {
         /// What the key holds.
         what: Unsupported,
     },
+    /// The copy may lack a part of its source, and the operator has not accepted that.
+    #[error("{0}")]
+    Caveat(Caveat),
     /// A target does not load a library of functions that the source has.
     #[error(
         "{target} does not load the source's function library `{name}` ({reason}): load the same \
@@ -157,6 +161,12 @@ pub enum Unsupported {
     /// TTLs of hash fields, at a target without them.
     #[error("has hash fields with a TTL")]
     FieldTtls,
+    /// TTLs of set members, at a target without them.
+    #[error("has set members with a TTL")]
+    MemberTtls,
+    /// Anything of an unknown server, at a target that refuses its dump.
+    #[error("is only whole as a dump of the source's version")]
+    Dump,
     /// A stream, at a target before Redis 6.2.
     #[error("is a stream")]
     Stream,

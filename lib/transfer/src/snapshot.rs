@@ -140,8 +140,9 @@ impl Drop for Snapshot {
 /// Prepares a `PSYNC` that is answered with a snapshot alone. Old servers send their stream too.
 async fn ask_for_snapshot_only(link: &mut Link) -> Result<(), Error> {
     link.call(&["REPLCONF", "capa", "eof"]).await?;
-    // Without a version Valkey writes an older format, which has no TTLs of fields.
-    for [name, value] in [["rdb-only", "1"], ["version", "9.0.0"]] {
+    // Valkey writes the newest format that the announced version reads, and fails at a key that
+    // this format cannot hold. So this is the highest version that it accepts.
+    for [name, value] in [["rdb-only", "1"], ["version", "255.255.255"]] {
         match link.call(&["REPLCONF", name, value]).await {
             Ok(_) | Err(Error::Refused { .. }) => {}
             Err(error) => return Err(error),

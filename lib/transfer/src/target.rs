@@ -14,6 +14,7 @@ use codis_core::resp::Value;
 use codis_core::resp::{encode_command, write_array, write_bulk};
 use codis_runtime::peer::Login;
 
+use crate::caveats::Caveat;
 use crate::error::{Error, Refusal};
 use crate::features::Features;
 use crate::fence::Name;
@@ -178,6 +179,13 @@ impl Target {
                 key,
                 what,
             }));
+        }
+    }
+
+    /// Ends the copies at this server because the operator has not accepted a caveat.
+    pub(crate) fn stop_for(&mut self, caveat: Caveat) {
+        if self.failure.is_none() {
+            self.fail(Failure::Stopped(Obstacle::Caveat(caveat)));
         }
     }
 

@@ -10,6 +10,7 @@ use codis_core::copy::{Lag, Mark, Receipt, Report, Unconfirmed, confirm};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
+use crate::caveats::Accepted;
 use crate::error::Error;
 use crate::link::{Link, broken, field};
 use crate::obstacle::Obstacle;
@@ -32,6 +33,10 @@ pub trait Records: Debug + Send + Sync {
     fn completed(&self, slots: &[SlotId], mark: &Mark);
     /// Describes why the group of a master lacks a copy, and what to do.
     fn explain(&self, master: &str, unconfirmed: &Unconfirmed) -> String;
+    /// Returns the caveats that the operator has accepted.
+    fn accepted(&self) -> Accepted {
+        Accepted::default()
+    }
     /// Receives the obstacle that ended running copies at a target, even if no request waits.
     fn stopped(&self, _target: &str, _obstacle: &Obstacle) {}
 }

@@ -9,7 +9,7 @@ use codis_core::command::{self, Access};
 use codis_core::model::Proxy;
 use codis_core::slot::SlotId;
 use codis_runtime::identity::random;
-use codis_transfer::{Comparison, Names, Progress, Replacement, Tally, compare_filtered};
+use codis_transfer::{Accepted, Comparison, Names, Progress, Replacement, Tally, compare_filtered};
 use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 
@@ -162,7 +162,8 @@ impl Restore<'_> {
         let progress = Arc::new(Progress::default());
         let copy = async {
             let (purpose, shown) = (
-                Purpose::Restore(keys.clone()),
+                // The check has named each caveat.
+                (Purpose::Restore(keys.clone()), Accepted::All),
                 (progress.clone(), names.hold()),
             );
             Running::copy(source.route(&self.login), purpose, shown, masters.clone())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use codis_backup::slots::SlotSet;
 use codis_runtime::peer::{Login, Peer};
-use codis_transfer::Survey;
+use codis_transfer::{Accepted, ELEMENT_LENGTH, Survey};
 use redis::{Value, cmd};
 
 use super::super::load::{Group, Loading};
@@ -269,6 +269,29 @@ impl Restore<'_> {
             (need.1, need.2) = (need.1.max(last_db.into()), need.2 + bytes);
         }
         Ok(())
+    }
+
+    /// Names what a group cannot bring back, and returns what it certainly loses.
+    pub(super) async fn name_caveats(
+        &self,
+        job: &Job<'_>,
+        selected: &Selected,
+    ) -> anyhow::Result<Vec<String>> {
+        // Such elements are copied by commands, which is safe.
+        let accepted = Accepted::Words([ELEMENT_LENGTH.to_owned()].into());
+        let search = async || {
+            let masters = self.masters(selected.slots).await?;
+            masters
+                .caveats(&selected.group.source, &self.login, &accepted)
+                .await
+        };
+        let mut losses = Vec::new();
+        for caveat in retry(self.stop, search).await? {
+            let text = format!("In group {}, {caveat}.", job.group);
+            report(format_args!("warning: {text}"));
+            losses.extend(caveat.is_loss().then_some(text));
+        }
+        Ok(losses)
     }
 
     /// A partial restore has no libraries, and no restore replaces one.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use codis_core::api::Stats;
 use codis_core::copies::Waiting;
+use codis_core::escape::shell_word;
 use codis_core::model::{Group, Topom};
 use codis_core::sites::Role;
 use serde::Serialize;
@@ -47,9 +48,7 @@ pub(super) async fn run(
     let all = stats.group.models.iter();
     let steps = Vec::from_iter(all.filter_map(|group| step(&stats, product, group, zone)));
     if steps.is_empty() {
-        if confirm {
-            check_others(&stats)?;
-        }
+        check_others(&stats)?;
         let text = "no group waits for a standby replica\n".to_owned();
         return Answer::lines(text, &steps);
     }
@@ -143,12 +142,28 @@ fn without_master(stats: &Stats) -> impl Iterator<Item = u32> {
 
 /// Fails if a group is down for another reason, as when its empty master does not start.
 fn check_others(stats: &Stats) -> anyhow::Result<()> {
-    match without_master(stats).next() {
-        Some(group) => bail!(
+    let Some(group) = without_master(stats).next() else {
+        return Ok(());
+    };
+    let (groups, placement) = (&stats.group.models, &stats.placement);
+    let servers = groups
+        .iter()
+        .filter(|it| it.id == group)
+        .flat_map(|it| &it.servers);
+    let has_keys = |addr: &&str| stats.server_poll(addr).up().is_some_and(|it| it.has_keys());
+    let copies = Vec::from_iter(servers.map(|it| it.addr.as_str()).filter(has_keys));
+    let is_standby = |addr: &&str| placement.role_at(addr, groups) == Role::Standby;
+    let last = copies.first().filter(|_| copies.iter().all(is_standby));
+    match last.and_then(|addr| placement.zone_at(addr, groups)) {
+        Some(zone) => bail!(
+            "group {group} has no master, and only the standby zone answers with its data. If the \
+             active site has lost its disks, run codis-admin zone takeover {}",
+            shell_word(zone)
+        ),
+        None => bail!(
             "group {group} has no master, and this command cannot continue it: follow the advice \
              of codis-admin status"
         ),
-        None => Ok(()),
     }
 }
 

@@ -10,6 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, bail};
 use codis_core::applies::Abilities;
+use codis_core::server_version::ServerVersion;
 use codis_runtime::tls::{self, Mode};
 use tempfile::TempDir;
 
@@ -254,6 +255,8 @@ fn memory() -> u64 {
 pub(crate) struct Version {
     number: [u32; 2],
     is_valkey: bool,
+    /// With the patch number.
+    pub exact: Option<ServerVersion>,
 }
 
 impl Version {
@@ -261,9 +264,11 @@ impl Version {
     fn parse(program: &str, text: &str) -> Option<Self> {
         let version = text.split(' ').find_map(|it| it.strip_prefix("v="))?;
         let mut numbers = version.split('.').map(|it| it.parse().ok());
+        let is_valkey = !text.starts_with("Redis") || program.contains("valkey");
         Some(Self {
             number: [numbers.next()??, numbers.next()??],
-            is_valkey: !text.starts_with("Redis") || program.contains("valkey"),
+            is_valkey,
+            exact: ServerVersion::parse(version, is_valkey),
         })
     }
 

@@ -136,13 +136,13 @@ async fn until_sampled(board: &Dashboard) {
     .await;
 }
 
-async fn dir_of(server: &Redis) -> PathBuf {
+pub(super) async fn dir_of(server: &Redis) -> PathBuf {
     let reply = server.call(&["CONFIG", "GET", "dir"]).await.unwrap();
     let (_, dir): (String, String) = redis::from_redis_value(reply).unwrap();
     dir.into()
 }
 
-fn has_text(path: &Path, text: &[u8]) -> bool {
+pub(super) fn has_text(path: &Path, text: &[u8]) -> bool {
     match std::fs::read_dir(path) {
         Ok(mut entries) => entries.any(|entry| has_text(&entry.unwrap().path(), text)),
         Err(_) => (std::fs::read(path).unwrap().windows(text.len())).any(|it| it == text),

@@ -1,8 +1,5 @@
 //! What clients see during a restore, and what one leaves that is refused or interrupted.
 
-use std::process::Command;
-
-use codis_bed::need;
 use codis_bed::plain::{Server, Text as _};
 use codis_bed::process::Signal;
 use codis_bed::product::{Dashboard, until};
@@ -182,15 +179,8 @@ async fn large_keys_are_overwritten_without_room_for_all_of_them_twice() {
 #[codis_bed::test(flavor = "multi_thread")]
 async fn the_temporary_server_gets_the_modules_that_its_error_asks_for() {
     let folder = tempfile::tempdir().unwrap();
-    let [module, conf] =
-        ["module.so", "conf"].map(|it| folder.path().join(it).display().to_string());
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/backup/module.c");
-    stdout(
-        &Command::new(need::program("cc"))
-            .args(["-shared", "-fPIC", source, "-o", &module])
-            .output()
-            .unwrap(),
-    );
+    let module = crate::import::caveats::module(folder.path(), &[]);
+    let conf = folder.path().join("conf").display().to_string();
     let master = Server::start(&[&super::AT_ONCE[..], &["--loadmodule", &module]].concat());
     let product = product_of(&[&master]).await;
     let (board, mut target) = (&product.board, Target::folder(&product));
@@ -201,6 +191,8 @@ async fn the_temporary_server_gets_the_modules_that_its_error_asks_for() {
     assert!(refusal(&target.run(board, "restore --confirm")).contains(variable));
     std::fs::write(&conf, format!("\u{feff}loadmodule {module}\r\n")).unwrap();
     target.env.push((variable.to_owned(), conf));
-    target.json(board, "restore --confirm");
+    let restored = target.run(board, "restore --confirm");
+    stdout(&restored);
+    assert!(crate::tool::stderr(&restored).contains("emptymark of an unknown module"));
     assert_eq!(say(&master, "TYPE k"), "emptymark");
 }

@@ -5,6 +5,7 @@ use std::process::Output;
 use codis_bed::double::Double;
 use codis_bed::plain::{Server, Text as _};
 use codis_bed::product::{Bed, Builder, Dashboard, Product};
+use codis_bed::proxy_double::ProxyDouble;
 use codis_bed::wait::until;
 use codis_core::slot::SlotId;
 
@@ -113,6 +114,7 @@ async fn a_move_between_codis_servers_waits_for_room_and_databases() {
         board.put(&format!("group/add/X/{group}/{addr}")).await;
     }
     board.give(0..=1023, 1).await;
+    let _proxy = ProxyDouble::join(&board).await;
     populate(&source, "450");
     let message = refusal(&move_slot(&board));
     assert!(message.contains("too little room"), "{message}");

@@ -31,6 +31,8 @@ async fn keys_move_with_their_slot_and_back() {
     life.proxy().await;
     life.done(&["--create-proxy", &addr(&life.proxies[0].admin)]);
     life.proxies_in_step().await;
+    // Keys move by commands only beside a proxy of Codis 3.2.
+    let _old = codis_bed::proxy_double::ProxyDouble::join(&life.board).await;
     let keys = async |site: usize| -> i64 {
         let size = call(&sites[site].addr(), &["DBSIZE"]).await.unwrap();
         redis::from_redis_value(size).unwrap()

@@ -340,7 +340,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(sentinels::listen_all(context.clone()));
     tasks.spawn(crate::operations::recover::holds::release(context.clone()));
     tasks.spawn(crate::operations::recover::unlisted::watch(context.clone()));
-    let changing: [BoxFuture<'static, ()>; 15] = [
+    let changing: [BoxFuture<'static, ()>; 16] = [
         Box::pin(crate::watchers::backups::keep_cutting(context.clone())),
         Box::pin(crate::watchers::resync::manage(context.clone())),
         Box::pin(crate::peers::identities::manage(context.clone())),
@@ -351,6 +351,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
         Box::pin(crate::operations::server_settings::manage(context.clone())),
         Box::pin(crate::watchers::fsync::manage(context.clone())),
         Box::pin(crate::watchers::parking::manage(context.clone())),
+        Box::pin(crate::watchers::contents::manage(context.clone())),
         Box::pin(crate::watchers::replication::manage(context.clone())),
         Box::pin(crate::watchers::replaced::remove_proxies(context.clone())),
         Box::pin(crate::peers::witnesses::adopt_from_proxies(context.clone())),

@@ -99,6 +99,11 @@ impl Product for Leader {
         self.context.settings.migration_allow_eviction
     }
 
+    fn accepted(&self) -> codis_transfer::Accepted {
+        let cluster = self.context.state.cluster();
+        codis_transfer::Accepted::Words(cluster.slot_actions().accepted.clone())
+    }
+
     fn other_servers(&self, master: &str) -> Vec<String> {
         let cluster = self.context.state.cluster();
         let group = cluster.find_server(master).map(|(group, _)| group);

@@ -169,6 +169,10 @@ pub(crate) fn describe(obstacle: &Obstacle) -> String {
             "if it is a cache, set migration_allow_eviction in the dashboard's settings. Even \
              then, keys without a TTL must fit under a volatile policy. "
         }
+        Obstacle::Caveat(caveat) => &format!(
+            "`codis-admin slots accept {}` continues despite that. ",
+            codis_core::escape::shell_word(&caveat.word())
+        ),
         _ => "",
     };
     format!(

@@ -50,6 +50,7 @@ fn decided(actions: &SlotActions) -> SlotActions {
         copies: BTreeMap::new(),
         flips: Vec::new(),
         cancelled: actions.cancelled.clone(),
+        accepted: actions.accepted.clone(),
         ..*actions
     }
 }

@@ -2,6 +2,7 @@
 
 use codis_core::identity::{INFO_FIELD, Shown};
 use codis_findings::Unbound;
+use codis_topom::servers::contents::Serving;
 
 use super::{Polls, held};
 
@@ -25,6 +26,11 @@ impl Polls {
             has_id: Shown::of_path(info.field(INFO_FIELD)?).id.is_some(),
             is_linked: info.field("master_link_status") != Some("down"),
         })
+    }
+
+    /// Returns `None` unless the last poll of the server has found a master.
+    pub(crate) fn serving(&self, addr: &str) -> Option<Serving> {
+        Serving::read(held(&self.servers).newest(addr)?.text())
     }
 
     /// Records the server that keeps a group unbound, with the user that it lacks.

@@ -1,7 +1,9 @@
 //! How servers can move slots.
 //!
-//! codis-server 3.2 has migrate commands, which are used between two such servers. All other slots
-//! are copied. A dashboard that did not check may have left a slot migrating by commands that its
+//! codis-server 3.2 has migrate commands, which are used between two such servers while a proxy of
+//! Codis 3.2 is on record. All other slots are copied.
+//!
+//! A dashboard that did not check may have left a slot migrating by commands that its
 //! servers lack. No key can have moved then, so the slot belongs to the group that has its keys.
 
 use std::time::Duration;
@@ -35,7 +37,7 @@ pub(crate) async fn way(context: &Context, slot: &SlotMapping) -> Way {
         // A slot without a source brings no keys.
         return Way::Commands;
     }
-    if cluster.fence().sync {
+    if cluster.fence().sync || !context.polls.has_foreign_proxy(&cluster) {
         // The commands delete a key at the source before a replica of the target has it.
         return Way::Copy;
     }

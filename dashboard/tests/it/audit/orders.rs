@@ -5,8 +5,8 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::newest;
-use crate::doubles::ProxyDouble;
 use codis_bed::product::{Bed, Dashboard, neighbour, until};
+use codis_bed::proxy_double::ProxyDouble;
 
 /// The orders so far that `is` picks.
 async fn orders(dashboard: &Dashboard, is: impl Fn(&Value) -> bool) -> Vec<Value> {

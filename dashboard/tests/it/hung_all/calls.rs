@@ -8,8 +8,8 @@ use codis_core::xauth;
 use super::PEER_TIMEOUT;
 use super::world::HungPeers;
 use crate::bad_input::{Route, routes};
-use crate::doubles::ProxyDouble;
 use codis_bed::product::{Answer, PRODUCT, call};
+use codis_bed::proxy_double::ProxyDouble;
 
 /// The time limit of slow calls: an election, a plan, a shutdown.
 const MUCH_MAX: Duration = Duration::from_secs(10);

@@ -6,8 +6,8 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 
 use super::bed::{Boards, Writer, pair, until_leads, until_stands_by, who};
-use crate::doubles::ProxyDouble;
 use codis_bed::product::{Dashboard, PRODUCT, Proxy, call, figure, until};
+use codis_bed::proxy_double::ProxyDouble;
 use codis_bed::stores::Kind;
 
 #[codis_bed::test(flavor = "multi_thread")]

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use super::bed::{Boards, leads, until_leads, until_stands_by, who};
-use crate::doubles::ProxyDouble;
 use codis_bed::product::{Dashboard, PRODUCT, call, free_port, until};
+use codis_bed::proxy_double::ProxyDouble;
 use codis_bed::relay::{Mode, Relay};
 use codis_bed::stores::Kind;
 

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use codis_core::model::ActionState;
 
 use super::{DATABASES, KEYS, Migration, SLOTS, keys_of, states};
-use crate::doubles::ProxyDouble;
 use codis_bed::product::until;
+use codis_bed::proxy_double::ProxyDouble;
 use rustix::process::Signal;
 
 /// A source that does not answer keeps its own slot, and no other.

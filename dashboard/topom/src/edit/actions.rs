@@ -139,6 +139,16 @@ pub fn set_disabled(cluster: &Cluster, disabled: bool) -> Edit {
     put_actions(cluster, |actions| actions.disabled = disabled)
 }
 
+/// Lets migrations continue despite the caveat with this word, or ends that consent.
+pub fn set_accepted(cluster: &Cluster, word: &str, is_accepted: bool) -> Edit {
+    put_actions(cluster, |actions| {
+        actions.accepted.retain(|it| it != word);
+        actions
+            .accepted
+            .extend(is_accepted.then(|| word.to_owned()));
+    })
+}
+
 fn put_actions(cluster: &Cluster, set: impl FnOnce(&mut SlotActions)) -> Edit {
     let mut actions = cluster.slot_actions().clone();
     set(&mut actions);

@@ -18,7 +18,7 @@ mod syncs;
 
 pub use actions::{
     cancel_action, cancel_range, create_action, create_range, create_some, queue_all,
-    remove_action, set_disabled, set_interval,
+    remove_action, set_accepted, set_disabled, set_interval,
 };
 pub use description::replace_description;
 pub(crate) use groups::mark_out_of_sync;

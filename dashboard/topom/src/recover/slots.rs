@@ -187,7 +187,7 @@ pub fn misplaced(cluster: &Cluster, evidence: &Evidence) -> Vec<String> {
              manual. Only if the last line \"slot migrated\" of these slots in the dashboards' \
              logs names that group, and each migration starts at the target of the one before, \
              cancel any queued migration of them, and run \
-             codis-admin slots assign {range} --to {group} --confirm"
+             codis-admin slots assign {range} --to {group} --confirm --force"
         )
     };
     foreign_keys(evidence, cluster.slots(), counts)

@@ -251,7 +251,7 @@ pub fn set_id(cluster: &Cluster, group: u32, addr: &str, id: Option<ServerId>) -
     })
 }
 
-fn changed(cluster: &Cluster, change: impl FnOnce(&mut Identities)) -> Vec<Change> {
+pub(super) fn changed(cluster: &Cluster, change: impl FnOnce(&mut Identities)) -> Vec<Change> {
     let mut all = cluster.identities().clone();
     change(&mut all);
     all.groups.retain(|_, it| !it.servers.is_empty());

@@ -15,3 +15,11 @@ pub struct MemoryForecast {
     /// An estimate of what it will use.
     pub expected: u64,
 }
+
+impl MemoryForecast {
+    /// Returns the expected part of its limit, if it grows to where the status warns.
+    pub fn overfull_percent(&self) -> Option<u64> {
+        let percent = self.expected.saturating_mul(100).checked_div(self.limit)?;
+        (percent >= 90 && self.expected > self.used).then_some(percent)
+    }
+}

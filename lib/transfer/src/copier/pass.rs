@@ -89,6 +89,7 @@ impl Copier {
     async fn request_snapshot(&mut self, info: &str) -> Result<Option<Loading>, Error> {
         // Its keys would arrive without their ages, and their pieces without guards.
         if self.machine.ledger.has_cache
+            || self.features.needs_dumps
             || !self.machine.may_snapshot(info, self.pace.snapshot_memory())
         {
             return Ok(None);

@@ -131,6 +131,7 @@ impl Copier {
             targets: &mut self.targets,
             todo: &mut self.machine.todo,
             features: self.features,
+            accepted: &self.accepted,
             manifest: self.manifest.as_deref(),
             written,
         }
@@ -156,6 +157,11 @@ impl Copier {
                 continue;
             };
             each(&entry);
+            if let Some((target, caveat)) = self.machine.ledger.caveat_of(&entry)
+                && !self.accepted.allows(&caveat)
+            {
+                self.targets[target].stop_for(caveat);
+            }
             match self.machine.ledger.take(clock, &entry) {
                 Verdict::Drop => {}
                 Verdict::Forward { target, db } => self.forward(target, db, &entry).await,

@@ -6,6 +6,7 @@ use super::Copier;
 use crate::error::Error;
 use crate::functions;
 use crate::link::Link;
+use crate::obstacle::Obstacle;
 use crate::request::{Done, Failure, Request};
 use crate::slots::Slots;
 use crate::target::Target;
@@ -17,6 +18,9 @@ impl Copier {
             return Ok(());
         }
         self.adopt_pins();
+        if let Some((records, _)) = &self.records {
+            self.accepted = records.accepted();
+        }
         let mut complete = Vec::new();
         for request in requests {
             match request {
@@ -90,6 +94,8 @@ impl Copier {
             if let Some(failure) = target.failure()
                 && self.machine.handle_target_failure(number, failure)
                 && let (Failure::Stopped(obstacle), Some((records, _))) = (failure, &self.records)
+                // A retry finds a caveat again, until the operator has accepted it.
+                && !matches!(obstacle, Obstacle::Caveat(_))
             {
                 records.stopped(target.addr(), obstacle);
             }

@@ -141,9 +141,16 @@ impl<'a> Writer<'a> {
     fn write(&mut self, pieces: &mut Pieces, piece: Piece, values: &[Value]) -> Option<Next> {
         match (piece, pieces) {
             (Piece::Page(kind, _), Pieces::Named(_)) => self.page(kind, values.first()?),
-            (Piece::FieldTtls { fields, cursor }, Pieces::Named(_)) => {
-                self.expire_fields(&fields, values.first()?)?;
-                Some(Next::after_page(Kind::ExpiringHash, cursor))
+            (
+                Piece::Ttls {
+                    kind,
+                    names,
+                    cursor,
+                },
+                Pieces::Named(_),
+            ) => {
+                self.expire(kind, &names, values.first()?)?;
+                Some(Next::after_page(kind, cursor))
             }
             (Piece::Ranges(ranges), Pieces::List(run)) => self.ranges(run, &ranges, values),
             (Piece::Bytes(range), Pieces::String(prefix)) => self.part(prefix, &range, values),
@@ -202,32 +209,32 @@ impl<'a> Writer<'a> {
             return Some(Next::after_page(kind, cursor));
         }
         self.put(kind, &mut elements);
-        if kind != Kind::ExpiringHash {
+        let Some(expiry) = kind.expiry() else {
             return Some(Next::after_page(kind, cursor));
-        }
-        let fields = elements
-            .into_iter()
-            .step_by(2)
-            .map(Bytes::copy_from_slice)
-            .collect();
-        Some(Next::Read(Piece::FieldTtls { fields, cursor }))
+        };
+        let names = elements.into_iter().step_by(expiry.words);
+        let names = names.map(Bytes::copy_from_slice).collect();
+        Some(Next::Read(Piece::Ttls {
+            kind,
+            names,
+            cursor,
+        }))
     }
 
-    /// Sets the TTLs of fields from a reply to `HPTTL`.
-    pub(crate) fn expire_fields(
-        &mut self,
-        fields: &[impl AsRef<[u8]>],
-        ttls: &Value,
-    ) -> Option<()> {
-        for (field, ttl) in fields.iter().map(AsRef::as_ref).zip(ttls.as_array()?) {
+    /// Sets the TTLs of elements from the reply to [`Kind::read_ttls`].
+    pub(super) fn expire(&mut self, kind: Kind, names: &[Bytes], ttls: &Value) -> Option<()> {
+        let (expiry, features) = (kind.expiry()?, self.target.features);
+        for (name, ttl) in names.iter().zip(ttls.as_array()?) {
             if *ttl == GONE {
-                self.push(b"HDEL", &[field]);
+                self.push(expiry.delete, &[name]);
             } else if let Some(millis) = ends_in(Some(ttl)) {
-                if !self.target.features.has_field_ttls {
+                if kind == Kind::ExpiringHash && !features.has_field_ttls {
                     self.refuse(Unsupported::FieldTtls);
+                } else if kind == Kind::ExpiringSet && !features.has_member_ttls() {
+                    self.refuse(Unsupported::MemberTtls);
                 }
                 let millis = millis.to_string();
-                self.push(b"HPEXPIRE", &[millis.as_bytes(), b"FIELDS", b"1", field]);
+                self.push(expiry.set, &[millis.as_bytes(), expiry.list, b"1", name]);
             }
         }
         Some(())

@@ -9,9 +9,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Copied, Copy};
+use crate::caveats::Caveat;
+use crate::format;
 use crate::read::{Aspect, Keys, Read};
 use crate::slots::Slots;
-use crate::snapshot::rdb::{Batch, Form, Record};
+use crate::snapshot::rdb::{Batch, Form, Record, may_have_disputed};
 use crate::target::Argument::{self, Word};
 use crate::target::Target;
 
@@ -34,8 +36,18 @@ impl Copy<'_> {
                 continue;
             }
             let is_last = !matches!(record.form, Form::Piece { is_last: false, .. });
-            let is_refused =
-                record.form == Form::Dump && self.targets[number].refuses_format(batch.version);
+            let is_unfit = |it: &Target| {
+                it.refuses_format(batch.version)
+                    || (it.features.misreads(self.features)
+                        && may_have_disputed(batch.start_of(record)))
+            };
+            let is_refused = record.form == Form::Dump && {
+                // The read of its dump stops at a key of an unknown module.
+                let name = format::module_type(batch.start_of(record));
+                let caveat = name.and_then(|it| Caveat::of_type(db, key, &it));
+                caveat.is_some_and(|it| !self.accepted.allows(&it))
+                    || is_unfit(&self.targets[number])
+            };
             // After the ledger has dropped entries, any value of the snapshot may be outdated.
             if record.form == Form::Omitted || is_refused || self.ledger.has_forgotten {
                 if is_last {
@@ -134,6 +146,7 @@ mod tests {
             targets: &mut [],
             todo: &mut todo,
             features: Features::default(),
+            accepted: &crate::Accepted::All,
             manifest: None,
             written: HashSet::new(),
         };

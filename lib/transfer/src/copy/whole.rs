@@ -6,7 +6,7 @@ use super::large::Writer;
 use super::{Copied, Copy, GONE, ends_in, warn_if_blocking};
 use crate::obstacle::Unsupported;
 use crate::pieces::stream;
-use crate::read::{Aspect, Keys, Kind, Outline, Read};
+use crate::read::{Aspect, Keys, Outline, Read};
 use crate::target::Write;
 
 impl Copy<'_> {
@@ -83,11 +83,10 @@ impl Writer<'_> {
             Outline::Unknown => return None,
             Outline::String => self.append(b"SET", &[first.as_bytes()?]),
             Outline::List => self.append(b"RPUSH", &elements()?),
-            Outline::Named(kind) => self.put(*kind, &mut elements()?),
-            Outline::Fields(fields) => {
-                self.put(Kind::Hash, &mut elements()?);
+            Outline::Named(kind, names) => {
+                self.put(*kind, &mut elements()?);
                 if let Some(ttls) = values.get(1) {
-                    self.expire_fields(fields, ttls)?;
+                    self.expire(*kind, names, ttls)?;
                 }
             }
             Outline::Stream(_) if !self.target.features.has_redis_6_2() => {

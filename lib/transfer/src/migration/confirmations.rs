@@ -113,6 +113,10 @@ impl<P: Product> Records for Confirmations<P> {
         self.shared.product.explain(master, unconfirmed)
     }
 
+    fn accepted(&self) -> crate::Accepted {
+        self.shared.product.accepted()
+    }
+
     fn stopped(&self, target: &str, obstacle: &Obstacle) {
         self.shared.product.stop(target, obstacle);
     }

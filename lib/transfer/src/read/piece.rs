@@ -30,8 +30,22 @@ pub(crate) enum Kind {
     ExpiringHash,
     /// Members.
     Set,
+    /// Members, at a server where each may have a TTL.
+    ExpiringSet,
     /// Members with scores.
     SortedSet,
+}
+
+/// The commands for the TTLs of the elements of a collection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Expiry {
+    read: &'static [u8],
+    pub set: &'static [u8],
+    pub delete: &'static [u8],
+    /// The word before the number of the elements.
+    pub list: &'static [u8],
+    /// The words of one element in a reply.
+    pub words: usize,
 }
 
 impl Kind {
@@ -40,6 +54,7 @@ impl Kind {
         match name {
             "hash" if features.has_field_ttls => Some(Self::ExpiringHash),
             "hash" => Some(Self::Hash),
+            "set" if features.has_member_ttls() => Some(Self::ExpiringSet),
             "set" => Some(Self::Set),
             "zset" => Some(Self::SortedSet),
             _ => None,
@@ -49,7 +64,7 @@ impl Kind {
     const fn scan(self) -> &'static str {
         match self {
             Self::Hash | Self::ExpiringHash => "HSCAN",
-            Self::Set => "SSCAN",
+            Self::Set | Self::ExpiringSet => "SSCAN",
             Self::SortedSet => "ZSCAN",
         }
     }
@@ -58,8 +73,37 @@ impl Kind {
     pub(crate) const fn put(self) -> &'static [u8] {
         match self {
             Self::Hash | Self::ExpiringHash => b"HMSET",
-            Self::Set => b"SADD",
+            Self::Set | Self::ExpiringSet => b"SADD",
             Self::SortedSet => b"ZADD",
+        }
+    }
+
+    /// Returns the commands for the TTLs of its elements, if they may have any.
+    pub(crate) const fn expiry(self) -> Option<Expiry> {
+        match self {
+            Self::ExpiringHash => Some(Expiry {
+                read: b"HPTTL",
+                set: b"HPEXPIRE",
+                delete: b"HDEL",
+                list: b"FIELDS",
+                words: 2,
+            }),
+            Self::ExpiringSet => Some(Expiry {
+                read: b"SPTTL",
+                set: b"SPEXPIRE",
+                delete: b"SREM",
+                list: b"MEMBERS",
+                words: 1,
+            }),
+            Self::Hash | Self::Set | Self::SortedSet => None,
+        }
+    }
+
+    /// Queues the read of the TTLs of elements, if they may have any.
+    pub(crate) fn read_ttls(self, key: &[u8], names: &[Bytes], push: &mut impl FnMut(&[&[u8]])) {
+        if let Some(Expiry { read, list, .. }) = self.expiry().filter(|_| !names.is_empty()) {
+            let count = names.len().to_string();
+            push(&command(&[read, key, list, count.as_bytes()], names));
         }
     }
 }
@@ -69,10 +113,10 @@ impl Kind {
 pub(crate) enum Piece {
     /// The page of a collection at this cursor.
     Page(Kind, String),
-    /// The TTLs of the fields in a page of a hash.
-    FieldTtls {
-        /// The fields.
-        fields: Vec<Bytes>,
+    /// The TTLs of the elements in a page.
+    Ttls {
+        kind: Kind,
+        names: Vec<Bytes>,
         /// The cursor after the page.
         cursor: String,
     },
@@ -97,13 +141,7 @@ impl Piece {
                     PAGE,
                 ]);
             }
-            Self::FieldTtls { fields, .. } => {
-                let count = fields.len().to_string();
-                push(&command(
-                    &[b"HPTTL", key, b"FIELDS", count.as_bytes()],
-                    fields,
-                ));
-            }
+            Self::Ttls { kind, names, .. } => kind.read_ttls(key, names, push),
             Self::Ranges(ranges) => {
                 push(&[b"LLEN", key]);
                 for range in ranges {

@@ -1,13 +1,14 @@
 //! The commands that read a key as a single piece, for a target that refuses its dump.
 //!
-//! These commands depend on the key: on its type, on the fields whose TTLs are read, on the groups
-//! of a stream. Each answer shows the current outline of the key, and the read is repeated until
-//! that is the outline that it used. So the whole value belongs to one offset, as a dump does.
+//! These commands depend on the key: on its type, on the elements whose TTLs are read, on the
+//! groups of a stream. Each answer shows the current outline of the key, and the read is repeated
+//! until that is the outline that it used. So the whole value belongs to one offset, as a dump
+//! does.
 
 use bytes::Bytes;
 use codis_core::resp::Value;
 
-use super::{Kind, command};
+use super::Kind;
 use crate::features::Features;
 use crate::pieces::stream::Query;
 
@@ -20,10 +21,8 @@ pub(crate) enum Outline {
     String,
     /// A list.
     List,
-    /// A collection whose elements have no TTLs.
-    Named(Kind),
-    /// A hash with these fields, in sorted order, each of which may have a TTL.
-    Fields(Vec<Bytes>),
+    /// A collection. If its elements may have TTLs, these are their names, in sorted order.
+    Named(Kind, Vec<Bytes>),
     /// A stream with the groups of this query.
     Stream(Query),
 }
@@ -36,16 +35,13 @@ impl Outline {
             Self::Unknown => {}
             Self::String => push(&[b"GET", key]),
             Self::List => push(&[b"LRANGE", key, b"0", b"-1"]),
-            Self::Named(Kind::Set) => push(&[b"SMEMBERS", key]),
-            Self::Named(Kind::SortedSet) => push(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"]),
-            Self::Named(Kind::Hash | Kind::ExpiringHash) => push(&[b"HGETALL", key]),
-            Self::Fields(fields) => {
-                push(&[b"HGETALL", key]);
-                if !fields.is_empty() {
-                    let count = fields.len().to_string();
-                    let head = [b"HPTTL", key, b"FIELDS", count.as_bytes()];
-                    push(&command(&head, fields));
+            Self::Named(kind, names) => {
+                match kind {
+                    Kind::Set | Kind::ExpiringSet => push(&[b"SMEMBERS", key]),
+                    Kind::SortedSet => push(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"]),
+                    Kind::Hash | Kind::ExpiringHash => push(&[b"HGETALL", key]),
                 }
+                kind.read_ttls(key, names, push);
             }
             Self::Stream(query) => query.commands(key, push),
         }
@@ -67,17 +63,21 @@ impl Outline {
             ("list", _) => Self::List,
             ("stream", Self::Stream(_)) => Self::Stream(Query::whole(values)),
             ("stream", _) => Self::Stream(Query::whole(&[])),
-            ("hash", Self::Fields(_)) => {
-                let pairs = values.first()?.as_array()?;
-                let names = pairs.iter().step_by(2).filter_map(Value::as_bytes);
-                let mut fields: Vec<Bytes> = names.map(Bytes::copy_from_slice).collect();
-                fields.sort_unstable();
-                Self::Fields(fields)
+            (other, _) => {
+                let (kind, mut names) = (Kind::named(other, source)?, Vec::new());
+                if let (Some(expiry), Self::Named(read, _)) = (kind.expiry(), self)
+                    && *read == kind
+                {
+                    let elements = values.first()?.as_array()?.iter().step_by(expiry.words);
+                    names.extend(
+                        elements
+                            .filter_map(Value::as_bytes)
+                            .map(Bytes::copy_from_slice),
+                    );
+                    names.sort_unstable();
+                }
+                Self::Named(kind, names)
             }
-            (other, _) => match Kind::named(other, source)? {
-                Kind::ExpiringHash => Self::Fields(Vec::new()),
-                kind => Self::Named(kind),
-            },
         })
     }
 }

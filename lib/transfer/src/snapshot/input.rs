@@ -31,14 +31,21 @@ pub(crate) struct Input<R> {
     decoded: Vec<u8>,
     /// Where in the buffer [`Self::record`] began, and its limit.
     recorded: Option<(usize, usize)>,
+    /// The length of the longest string that was skipped, before its compression.
+    pub(super) longest: u64,
 }
 
 impl<R: Read> Input<R> {
     /// Reads from the current position.
     pub(super) fn new(reader: R) -> Self {
+        Self::with_capacity(BUFFER_BYTES, reader)
+    }
+
+    pub(super) fn with_capacity(bytes: usize, reader: R) -> Self {
         Self {
             reader,
-            buffer: vec![0; BUFFER_BYTES],
+            longest: 0,
+            buffer: vec![0; bytes.clamp(1, BUFFER_BYTES)],
             unread: 0..0,
             decoded: Vec::new(),
             recorded: None,
@@ -185,11 +192,12 @@ impl<R: Read> Input<R> {
 
     /// Skips a string.
     pub(crate) fn skip_string(&mut self) -> io::Result<()> {
-        let len = match self.prefix()? {
-            Prefix::Length(len) => len,
-            Prefix::Integer(len) => len as u64,
-            Prefix::Compressed => (self.number()?, self.number()?).0,
+        let (stored, len) = match self.prefix()? {
+            Prefix::Length(len) => (len, len),
+            Prefix::Integer(len) => (len as u64, 0),
+            Prefix::Compressed => (self.number()?, self.number()?),
         };
-        self.skip(len)
+        self.longest = self.longest.max(len);
+        self.skip(stored)
     }
 }

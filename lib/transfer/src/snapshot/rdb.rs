@@ -6,6 +6,7 @@ use std::io::{self, Read, Write as _};
 use std::ops::Range;
 
 use codis_core::resp::write_bulk;
+use codis_core::server_version::DISPUTED_LENGTHS;
 use codis_core::slot::SlotId;
 
 use super::input::{Input, invalid};
@@ -122,6 +123,16 @@ impl Batch {
         record.words += 1;
         record.bytes += word.len();
     }
+}
+
+/// Returns true if a dump may have a listpack with an element of one of the [`DISPUTED_LENGTHS`].
+pub(crate) fn may_have_disputed(dump: &[u8]) -> bool {
+    let [code @ (15..=21 | 25..=27 | 29), value @ ..] = dump else {
+        return false;
+    };
+    let mut input = Input::with_capacity(value.len(), value);
+    let read = layout::of(*code, Dialect::Redis).and_then(|it| layout::skip(&mut input, it));
+    read.is_err() || input.longest > DISPUTED_LENGTHS[0] as u64
 }
 
 /// Decodes the keys of some slots.
@@ -300,7 +311,7 @@ impl<R: Read> Decoder<R> {
     ) -> io::Result<Form> {
         loop {
             match kind {
-                Kind::Set => batch.push(record, self.input.string()?),
+                Kind::Set | Kind::ExpiringSet => batch.push(record, self.input.string()?),
                 Kind::Hash | Kind::ExpiringHash => {
                     batch.push(record, self.input.string()?);
                     batch.push(record, self.input.string()?);

@@ -136,8 +136,10 @@ async fn empty_servers_do_not_replace_the_standby() {
         },
     )
     .await;
-    let resume = "codis-admin zone continue east --confirm";
-    refused(board, resume, "group 1 has no master");
+    for flag in ["", "--confirm"] {
+        let resume = format!("codis-admin zone continue east {flag}");
+        refused(board, &resume, "run codis-admin zone takeover east");
+    }
     let promote = format!("codis-admin group promote 1 {empty} --force");
     refused(board, &promote, "would lose its own");
     let is_down = async || board.status().await.groups[0].servers[2].health.state == "down";

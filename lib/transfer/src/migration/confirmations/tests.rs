@@ -34,6 +34,9 @@ impl Product for Counting {
     fn limits(&self) -> Limits {
         Limits::default()
     }
+    fn accepted(&self) -> crate::Accepted {
+        crate::Accepted::All
+    }
     fn allows_eviction(&self) -> bool {
         false
     }
