@@ -250,6 +250,7 @@ sim-long:
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 20000 --world in-sync
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 10000 --profile orders
 	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 10000 --profile durable
+	@cargo run --profile quick -p codis-sim --bin sim -- run --seeds 10000 --profile snapshots
 	@scripts/test-run --ignored ::a_search_finds
 
 model-long: setup
@@ -327,6 +328,7 @@ sites: build setup
 	@for seed in 1 2 3; do $(DRILL) run site-latency --seed $$seed || exit; done
 	@for seed in 1 2 3; do $(DRILL) run site-work --seed $$seed || exit; done
 	@$(DRILL) run site-crash --seed 1-14 --jobs 2
+	@$(DRILL) run old-snapshots --seed 1-12 --jobs 2
 	@$(DRILL) run site-switch
 	@$(DRILL) run site-takeover --seed 1-20 --jobs 2
 

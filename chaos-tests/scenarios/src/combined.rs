@@ -52,8 +52,8 @@ pub use redundancy::redundancy;
 pub use sick::{SICK_ABOUT, SICK_SEEDS, sick};
 pub use singles::singles;
 pub use sites::{
-    CRASH_ABOUT, LATENCY_ABOUT, SWITCH_ABOUT, TAKEOVER_ABOUT, WORK_ABOUT, site_crash, site_latency,
-    site_switch, site_takeover, site_work,
+    CRASH_ABOUT, LATENCY_ABOUT, SNAPSHOTS_ABOUT, SWITCH_ABOUT, TAKEOVER_ABOUT, WORK_ABOUT,
+    old_snapshots, site_crash, site_latency, site_switch, site_takeover, site_work,
 };
 pub use soak::{SOAK_ABOUT, soak};
 pub use spares::{REPLACE_HOSTS_ABOUT, REPLACE_ZONE_ABOUT, replace_hosts, replace_zone};

@@ -39,6 +39,7 @@ const CRASH_LOOP: &str = "crash-loop";
 /// These seeds make 1,000 crashes.
 const CRASH_LOOP_SEEDS: u64 = 20;
 const OLD_DISKS: &str = "old-disks";
+const OLD_SNAPSHOTS: &str = "old-snapshots";
 const SICK: &str = "sick";
 const REBOOT: &str = "reboot";
 const POWER_CUT: &str = "power-cut";
@@ -112,6 +113,7 @@ pub(super) fn list() -> Vec<(&'static str, String)> {
         (LINEARIZABLE, combined::LINEARIZABLE_ABOUT),
         (CRASH_LOOP, combined::CRASH_LOOP_ABOUT),
         (OLD_DISKS, combined::OLD_DISKS_ABOUT),
+        (OLD_SNAPSHOTS, combined::SNAPSHOTS_ABOUT),
         (SICK, combined::SICK_ABOUT),
         (REBOOT, combined::REBOOT_ABOUT),
         (POWER_CUT, combined::POWER_CUT_ABOUT),
@@ -194,6 +196,7 @@ impl Selection {
             LINEARIZABLE => Some(combined::linearizable),
             CRASH_LOOP => Some(combined::crash_loop),
             OLD_DISKS => Some(combined::old_disks),
+            OLD_SNAPSHOTS => Some(combined::old_snapshots),
             SICK => Some(combined::sick),
             REBOOT => Some(combined::reboot),
             POWER_CUT => Some(combined::power_cut),

@@ -3,6 +3,7 @@
 mod crash;
 mod judge;
 mod latency;
+mod snapshots;
 mod switch;
 mod takeover;
 mod work;
@@ -32,6 +33,9 @@ pub const CRASH_ABOUT: &str =
     "all hosts or the active site crash beside a standby; the drill follows the advice";
 /// What `site-latency` does, in one line.
 pub const LATENCY_ABOUT: &str = "compares the latency of writes with and without a distant standby";
+/// What `old-snapshots` does, in one line.
+pub const SNAPSHOTS_ABOUT: &str =
+    "all hosts crash, and servers or a host get old snapshots; the drill follows the advice";
 /// What `site-switch` does, in one line.
 pub const SWITCH_ABOUT: &str =
     "ten switches to a distant standby and back; the leading dashboard is killed in half of them";
@@ -58,6 +62,7 @@ pub(crate) enum Drill {
     Crash(crash::Crash),
     /// This group loses its standby replicas.
     Latency(u32),
+    Snapshots(snapshots::Restores),
     /// The seed chooses the moments of the kills.
     Switch(u64),
     Takeover(takeover::Loss),
@@ -87,6 +92,12 @@ pub fn site_latency(seed: u64) -> Script {
     let group = (seed % 3) as u32 + 1;
     let about = format!("group {group} has no standby");
     script("site-latency", &about, Drill::Latency(group))
+}
+
+/// The script of `seed`. Twelve consecutive seeds have all kinds of restores.
+pub fn old_snapshots(seed: u64) -> Script {
+    let (restores, about) = snapshots::Restores::draw(seed);
+    script("old-snapshots", &about, Drill::Snapshots(restores))
 }
 
 /// The script of `seed`.
@@ -125,6 +136,7 @@ pub(crate) async fn run(
     let played = match drill {
         Drill::Crash(crash) => sites.crash_hosts(*crash).await,
         Drill::Latency(group) => sites.compare_latency(*group).await,
+        Drill::Snapshots(restores) => sites.restore_snapshots(*restores).await,
         Drill::Switch(seed) => sites.switch_often(*seed).await,
         Drill::Takeover(loss) => sites.lose_west(loss).await,
         Drill::Work(standby) => sites.compare_work(*standby).await,
@@ -242,14 +254,18 @@ impl Sites {
             let row = zones
                 .iter()
                 .find(|row| row.zone == zone && row.masters == 0);
-            let stats = sites.cluster.control().stats().await.unwrap_or_default();
-            let sets = stats.write_ack.sets.values();
-            let full = sets.filter(|set| set.members.len() == 1).count();
             row.is_some_and(|row| row.behind_seconds.is_some_and(|it| it <= CURRENT_SECONDS))
-                && full == sites.cluster.layout().groups.len()
+                && sites.has_members().await
         };
         let what = format!("{zone} is a current standby");
         self.until(&what, is_current).await
+    }
+
+    /// Returns true if the other active server of each group is in sync.
+    async fn has_members(&self) -> bool {
+        let stats = self.cluster.control().stats().await.unwrap_or_default();
+        let sets = stats.write_ack.sets.values();
+        sets.filter(|set| set.members.len() == 1).count() == self.cluster.layout().groups.len()
     }
 
     /// Starts a writer and a reader through each proxy in each of these slots.

@@ -68,21 +68,22 @@ impl Crash {
 }
 
 /// An acknowledged write: the index of its group, its number, and its time.
-type Write = (usize, u64, Instant);
+pub(super) type Write = (usize, u64, Instant);
 
 /// Appends numbered values to one list in each group.
-struct Writer {
+pub(super) struct Writer {
     is_stopped: Arc<AtomicBool>,
     thread: JoinHandle<Vec<Write>>,
 }
 
 impl Writer {
-    fn start(proxy: Addr, keys: Vec<String>) -> Self {
+    /// The numbers begin with `first`.
+    pub(super) fn start(proxy: Addr, keys: Vec<String>, first: u64) -> Self {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let flag = is_stopped.clone();
         let write = move || {
             let (mut session, mut acknowledged) = (Session::new(proxy), Vec::new());
-            let numbers = (0..).take_while(|_| !flag.load(Ordering::Relaxed));
+            let numbers = (first..).take_while(|_| !flag.load(Ordering::Relaxed));
             for (number, group) in numbers.zip((0..keys.len()).cycle()) {
                 let reply = session.call(&["RPUSH", &keys[group], &format!("{MARK}{number}.")]);
                 if reply.answer.is_ok_and(|length| length.as_int().is_some()) {
@@ -98,6 +99,11 @@ impl Writer {
 
     fn stop(&self) {
         self.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn finish(self) -> anyhow::Result<Vec<Write>> {
+        self.stop();
+        self.thread.join().ok().context("the writer has failed")
     }
 }
 
@@ -132,7 +138,7 @@ impl Sites {
     pub(super) async fn crash_hosts(&mut self, crash: Crash) -> anyhow::Result<Verdict> {
         let ranges = workload::ranges(self.cluster.layout());
         let keys = Vec::from_iter(ranges.iter().map(|range| key_in(*range, "crash", 0)));
-        let writer = Writer::start(self.addr(&WEST, "codis-proxy")?, keys.clone());
+        let writer = Writer::start(self.addr(&WEST, "codis-proxy")?, keys.clone(), 0);
         self.pause(secs(3)).await?;
         self.prepare(crash, &writer).await?;
 
@@ -150,7 +156,7 @@ impl Sites {
         let lists = self.follow_advice(&keys, &may_wait).await?;
         let recovery_ms = crashed_at.elapsed().as_millis() as u64;
 
-        let writes = writer.thread.join().ok().context("the writer has failed")?;
+        let writes = writer.finish()?;
         let is_lost = |(group, number, _): &&Write| !lists[*group].contains(number);
         let is_promised = |(_, number, at): &&Write| match crash {
             // A cluster without a standby keeps the better of its two copies.
@@ -195,12 +201,7 @@ impl Sites {
             self.pause(SEEN_AFTER).await?;
             self.await_standby("east").await?;
         } else if crash == Crash::Off {
-            for server in self.cluster.layout().running("redis-server") {
-                if WEST.contains(&server.host) {
-                    let reply = Session::new(server.addr.clone()).call(&["BGREWRITEAOF"]);
-                    reply.answer.map_err(anyhow::Error::msg)?;
-                }
-            }
+            return self.rewrite_files(&WEST).await;
         }
         self.pause(secs(2)).await?;
         self.cluster.hosts()?.sync_disks()
@@ -208,7 +209,7 @@ impl Sites {
 
     /// Returns the data directories of the servers on these hosts, by group. The first master's is
     /// the first one.
-    fn data_dirs(&self, hosts: &[Host]) -> BTreeMap<u32, Vec<PathBuf>> {
+    pub(super) fn data_dirs(&self, hosts: &[Host]) -> BTreeMap<u32, Vec<PathBuf>> {
         let (layout, planner) = (self.cluster.layout(), self.cluster.planner());
         let dirs = |servers: &[Addr]| {
             let members = servers.iter().filter_map(|addr| layout.at(addr));
@@ -248,7 +249,7 @@ impl Sites {
     }
 
     /// Runs the first advice for each parked master, until all groups serve. Returns their lists.
-    async fn follow_advice(
+    pub(super) async fn follow_advice(
         &mut self,
         keys: &[String],
         may_wait: &BTreeSet<u32>,

@@ -31,15 +31,21 @@ fn measure(proxy: Addr, keys: &[String]) -> Result<Vec<Vec<Duration>>, String> {
 }
 
 impl Sites {
-    /// Removes the standby replicas of the group `bare`, and compares it with the others.
-    pub(super) async fn compare_latency(&mut self, bare: u32) -> anyhow::Result<Verdict> {
-        let (layout, index) = (self.cluster.layout().clone(), bare as usize - 1);
-        for addr in &layout.groups[index].servers {
+    pub(super) async fn remove_standbys(&mut self, group: u32) -> anyhow::Result<()> {
+        let layout = self.cluster.layout().clone();
+        for addr in &layout.groups[group as usize - 1].servers {
             if layout.at(addr).is_some_and(|it| EAST.contains(&it.host)) {
-                let line = format!("group remove-server {bare} {addr}");
+                let line = format!("group remove-server {group} {addr}");
                 self.order(&WEST, &line).await?;
             }
         }
+        Ok(())
+    }
+
+    /// Removes the standby replicas of the group `bare`, and compares it with the others.
+    pub(super) async fn compare_latency(&mut self, bare: u32) -> anyhow::Result<Verdict> {
+        let (layout, index) = (self.cluster.layout().clone(), bare as usize - 1);
+        self.remove_standbys(bare).await?;
         let ranges = workload::ranges(&layout).into_iter();
         let keys = Vec::from_iter(ranges.map(|range| key_in(range, "x", range.group)));
         let proxy = self.addr(&WEST, "codis-proxy")?;
