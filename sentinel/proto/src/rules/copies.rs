@@ -16,7 +16,7 @@
 use std::time::Duration;
 
 use codis_core::copies::{Doubt, Hint, Hold, Order, Proof, Reason};
-use codis_core::identity::Reached;
+use codis_core::identity::{Checkpoint, Reached};
 
 use super::files::Files;
 
@@ -58,8 +58,8 @@ pub struct Other {
     pub past: Past,
     /// It is a process of the last known in-sync set, and still has the stream of that set.
     pub is_running_member: bool,
-    /// The number of its last checkpoint, and whether that is from an earlier run of this master.
-    pub checkpoint: Option<(u64, bool)>,
+    /// Its last checkpoint, and whether this master has published that.
+    pub checkpoint: Option<(Checkpoint, bool)>,
     /// It has not restarted, and may have followed the master until the crash.
     pub has_kept_running: bool,
     /// How its replication id relates to the master's.
@@ -123,7 +123,7 @@ enum Age {
     Level,
     /// Its files were written much earlier.
     Earlier,
-    /// Its files were written much later.
+    /// Its files were written much later, or it has followed an earlier master for much longer.
     Later,
     Unknown,
 }
@@ -132,12 +132,12 @@ enum Age {
 /// clock can be wrong.
 fn age(master: &Restarted, copy: &Other) -> Age {
     let reached = master.reached.filter(|it| it.last.is_some());
-    if let Some(((number, _), reached)) = copy.checkpoint.zip(reached) {
-        let gap = Duration::from_millis(reached.reach.saturating_sub(number));
-        return if gap > BEHIND_MIN {
-            Age::Behind
-        } else {
-            Age::Level
+    if let Some(((own, _), reached)) = copy.checkpoint.zip(reached) {
+        return match Duration::from_millis(reached.reach.abs_diff(own.number)) > BEHIND_MIN {
+            true if own.number < reached.reach => Age::Behind,
+            // The master's disk is from before its promotion.
+            true if reached.last.is_some_and(|it| it.master == own.master) => Age::Later,
+            true | false => Age::Level,
         };
     }
     match copy.file_times {
@@ -207,7 +207,7 @@ fn by_proof(master: &Restarted, copy: &Other) -> Option<Order> {
         Stream::Shared(own, theirs) => newer(Proof::Offsets(own, theirs)),
         // The master's disk had that number before the copy received it, after all earlier writes.
         Stream::Earlier | Stream::Foreign => match copy.checkpoint.zip(master.reached) {
-            Some(((number, true), own)) if number > own.reach => newer(Proof::Checkpoint),
+            Some(((last, true), own)) if last.number > own.reach => newer(Proof::Checkpoint),
             Some(_) | None => None,
         },
     }

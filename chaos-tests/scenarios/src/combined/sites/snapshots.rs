@@ -90,7 +90,7 @@ impl Sites {
         }
         let ranges = workload::ranges(&layout);
         let keys = Vec::from_iter(ranges.iter().map(|range| key_in(*range, "old", 0)));
-        let (mut writes, mut lost) = (Vec::new(), 0);
+        let (mut writes, mut lost, mut recovery_ms) = (Vec::new(), 0, 0);
         for dirs in self.rounds(plan.victims, &hosts) {
             self.await_redundancy(plan.has_standby).await?;
             self.write_for(2, &keys, &mut writes).await?;
@@ -107,7 +107,9 @@ impl Sites {
             self.facts.note(format!("all hosts crash; old: {dirs:?}"));
             (all.iter()).try_for_each(|host| self.cluster.power_on(*host))?;
             let groups = BTreeSet::from_iter(layout.groups.iter().map(|it| it.id));
+            let booted_at = Instant::now();
             let lists = self.follow_advice(&keys, &groups).await?;
+            recovery_ms = recovery_ms.max(booted_at.elapsed().as_millis() as u64);
             let is_lost = |(group, number, _): &&Write| !lists[*group].contains(number);
             lost = writes.iter().filter(is_lost).count();
             if plan.victims == Victims::All {
@@ -119,7 +121,10 @@ impl Sites {
                 break;
             }
         }
-        Ok(judge::verdict(writes.len() as u64, lost as u64))
+        Ok(Verdict {
+            recovery_ms,
+            ..judge::verdict(writes.len() as u64, lost as u64)
+        })
     }
 
     /// Returns the directories that go back in each round.

@@ -54,16 +54,23 @@ impl Master {
         replica.server.loaded.checkpoint.filter(|_| has_data)
     }
 
-    /// Returns true if the master has published a replica's `checkpoint` before its restart. Once
-    /// it serves, it publishes higher numbers than its files had.
-    pub(super) fn is_of_earlier_run(&self, replica: &Replica, checkpoint: Checkpoint) -> bool {
-        let (loaded, own) = (&self.server.loaded, self.server.info.as_ref());
-        let lead = (loaded.reached)
-            .zip(own)
-            .and_then(|(reached, (_, info))| checkpoint.lead_over(info.id, reached.reach));
-        own.is_some_and(|(_, info)| info.id == Some(checkpoint.master))
-            && replica.server.loaded.publisher != self.server.run_id
-            && (self.awaits_opening() || lead <= loaded.lost)
+    /// Returns a replica's checkpoint, and whether this master has published it.
+    pub(super) fn checkpoint_beside_master(&self, replica: &Replica) -> Option<(Checkpoint, bool)> {
+        let (checkpoint, loaded) = (Self::checkpoint_of(replica)?, &self.server.loaded);
+        let id = self.server.info.as_ref().and_then(|(_, info)| info.id);
+        let reach = loaded.reached.map_or(checkpoint.number, |it| it.reach);
+        // Once the master serves, it publishes higher numbers than its files had.
+        let is_of_this_run = checkpoint.lead_over(id, reach).is_some_and(|lead| {
+            replica.server.loaded.publisher == self.server.run_id
+                || !(self.awaits_opening() || Some(lead) <= loaded.lost)
+        });
+        let number = if is_of_this_run {
+            reach
+        } else {
+            checkpoint.number
+        };
+        let master = checkpoint.master;
+        Some((Checkpoint { master, number }, id == Some(master)))
     }
 
     /// Returns the number of its last checkpoint of this master: 0 if it has only one of another

@@ -122,13 +122,12 @@ impl Master {
         // A sentinel that has never seen the master serve cannot tell how far it has followed.
         let may_have_all = self.timeline.is_empty() || has_reached_end;
         let own = self.server.info.as_ref().map(|(_, it)| it);
-        let checkpoint = Self::checkpoint_of(replica);
         Other {
             was_member: was_current && !is_standby,
             was_current,
             past: self.past_of(restart, replica),
             is_running_member: self.has_outlived_master(replica),
-            checkpoint: checkpoint.map(|it| (it.number, self.is_of_earlier_run(replica, it))),
+            checkpoint: self.checkpoint_beside_master(replica),
             has_kept_running: has_stream && !has_restarted && may_have_all,
             lead: self.lead_of(replica),
             has_tail: loaded.tail != Tail::default(),

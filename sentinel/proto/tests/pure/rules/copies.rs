@@ -7,6 +7,7 @@ use std::mem::discriminant;
 use std::time::Duration;
 
 use codis_core::copies::{Doubt, Hint, Hold, Order, Proof, Reason};
+use codis_core::identity::{Checkpoint, Reached, ServerId};
 use codis_sentinel_proto::rules::copies::*;
 use codis_sentinel_proto::rules::files::Files;
 
@@ -228,5 +229,25 @@ fn a_master_that_has_synced_never_outranks_a_sign_of_an_old_disk() {
         let (mut master, mut copy) = (synced, fuller);
         change(&mut master, &mut copy);
         assert!(compare(&master, &copy).is_newer(), "{master:?} {copy:?}");
+    }
+}
+
+#[test]
+fn a_member_with_much_later_checkpoints_of_an_earlier_master_outranks_a_synced_one() {
+    let (master, number) = (ServerId(9), 5000);
+    let restarted = Restarted {
+        was_synced: true,
+        reached: Some(Reached::default().then(Checkpoint { master, number })),
+        ..Restarted::default()
+    };
+    for (number, is_newer) in [(7000, false), (13_000, true)] {
+        let member = Other {
+            was_member: true,
+            has_keys: true,
+            has_same_keys: true,
+            checkpoint: Some((Checkpoint { master, number }, false)),
+            ..Other::default()
+        };
+        assert_eq!(compare(&restarted, &member).is_newer(), is_newer);
     }
 }

@@ -389,7 +389,7 @@ impl Case<'_> {
                 Past::Lagged
             },
             is_running_member: is_member && is_running,
-            checkpoint: checkpoint.map(|it| (it.number, has_id && it.master == MASTER)),
+            checkpoint: checkpoint.map(|it| (it, has_id && it.master == MASTER)),
             has_kept_running: is_running && !history.is_cut,
             stream: match master.fate {
                 Fate::LoadsSnapshot if has_stream => {
