@@ -55,7 +55,12 @@ impl Master {
         let is_overruled = match hello.config_epoch.cmp(&epoch) {
             std::cmp::Ordering::Less => false,
             std::cmp::Ordering::Equal => is_other,
-            std::cmp::Ordering::Greater => is_other && self.has_succeeded(own, other),
+            std::cmp::Ordering::Greater => {
+                // No election lies between the two, so that server cannot have joined the set.
+                let is_outsider = hello.config_epoch.0 - 1 == epoch.0 && !own.has(&other.master);
+                is_other
+                    && ((is_outsider && self.serves(core, own)) || self.has_succeeded(own, other))
+            }
         };
         let is_reported = self
             .witness
@@ -68,6 +73,14 @@ impl Master {
             self.emit(core, "+failover-loss", payload);
             self.witness.overruled = Some((core.now, epoch, master));
         }
+    }
+
+    /// Returns true if the master of a set answers with its role.
+    fn serves(&self, core: &Core, set: &InSyncSet) -> bool {
+        let (node, mut reports) = (&self.server.node, self.server.info.iter());
+        node.s_down.is_none()
+            && core.link_is_up(node.link)
+            && reports.any(|(_, it)| it.role == Role::Master && it.run_id == set.master)
     }
 
     /// Returns true if our master has succeeded the stream of `next`, whose master is no member.

@@ -5,8 +5,10 @@ use codis_core::lease::{Claim, Verdict};
 use codis_core::records::Term;
 use codis_core::stamp::ProductId;
 use codis_core::table::Revision;
+use codis_sentinel_proto::Input;
+use codis_sentinel_proto::hello::Hello;
 
-use crate::world::{NAME, World, ms, server};
+use crate::world::{NAME, World, ms, sentinel, sentinel_id, server};
 
 fn group(seed: u64) -> World {
     let mut world = World::with(3, 2, seed, |settings| {
@@ -150,4 +152,32 @@ fn a_member_that_was_flushed_before_a_poll_saw_its_keys_is_not_promoted() {
     world.kill(1);
     world.run(ms(20_000));
     assert!(world.all_say(&server(1)), "{}", world.log());
+}
+
+/// A voter has forgotten the election of the next epoch, and has confirmed the old master.
+#[test]
+fn an_outsider_that_replaces_a_serving_master_in_the_next_epoch_is_reported() {
+    for (run_id, losses) in [("run2", 0), ("outsider", 1)] {
+        let mut world = group(6);
+        let mut set = world.sentinels[0]
+            .machine
+            .in_sync_set(NAME)
+            .unwrap()
+            .clone();
+        (set.master, set.members) = (run_id.to_owned(), Vec::new());
+        let epoch = Epoch(world.config_epoch(0).0 + 1);
+        let hello = Hello {
+            from: sentinel(2),
+            id: sentinel_id(2),
+            current_epoch: epoch,
+            master_name: NAME.to_owned(),
+            master: server(2),
+            config_epoch: epoch,
+            wanted_min: Some(set.min),
+            has_state: true,
+            set: Some(set),
+        };
+        world.inject(0, Input::Hello(hello));
+        assert_eq!(world.count("+failover-loss"), losses, "{}", world.log());
+    }
 }
