@@ -31,7 +31,7 @@ use claim::Claim;
 use codis_runtime::peer::{self, Login};
 use codis_runtime::secret::Secret;
 use codis_runtime::signals::{self, SIGHUP, SIGINT, SIGTERM, Signals};
-use codis_transfer::{Accepted, Error, Manifest, Names, Obstacle, Progress};
+use codis_transfer::{Accepted, Error, Failure, Manifest, Names, Obstacle, Progress};
 use comparison::report;
 use evictions::Evictions;
 use futures_util::future::{FutureExt as _, join_all, select_all};
@@ -250,6 +250,16 @@ impl Import<'_> {
         let evictions = Evictions::count(masters, self.product).await?;
         let mut running = self.copy(masters).await?;
         self.check_sources().await?;
+        // A copy sees only the caveats that arise while it runs.
+        for source in self.sources.iter().filter(|it| !it.is_file()) {
+            if let Some(caveat) = masters
+                .caveats(source, self.product, self.accepted)
+                .await?
+                .pop()
+            {
+                return Err(running::error(Failure::Stopped(Obstacle::Caveat(caveat))));
+            }
+        }
         if self.is_asked {
             let ended = select_all(running.iter_mut().map(|it| it.ended().boxed()));
             tokio::select! {

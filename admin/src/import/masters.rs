@@ -9,7 +9,9 @@ use codis_core::pins::Pins;
 use codis_core::server_version::ServerVersion;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_runtime::peer::Login;
-use codis_transfer::{Accepted, Caveat, Search, Slots, Survey, find_caveats};
+use codis_transfer::{
+    Accepted, Caveat, Obstacle, Search, Slots, Survey, find_caveats, find_unstorable,
+};
 
 use super::sources::{self, Source};
 
@@ -113,6 +115,22 @@ impl Masters {
         let (found, mut words) = (find_caveats(search).await?, BTreeSet::new());
         let caveats = found.into_iter().map(|(_, caveat)| caveat);
         Ok(caveats.filter(|it| words.insert(it.word())).collect())
+    }
+
+    /// Returns a key of `source` that its master cannot store.
+    pub(crate) async fn unstorable(
+        &self,
+        source: &Source,
+        login: &Login,
+    ) -> anyhow::Result<Option<Obstacle>> {
+        for addr in self.addrs() {
+            let own = self.by_slot.iter().filter(|(_, master)| *master == addr);
+            let slots = Slots::new(&self.pins, own.map(|(slot, _)| *slot));
+            if let Some(found) = find_unstorable(source.server(), (addr, login), &slots).await? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the address of each master once.

@@ -127,6 +127,8 @@ pub(crate) async fn run(
                 let (name, advice) = (&source.name, advice(&caveat));
                 report.obstacles.push(format!("{name}: {caveat}; {advice}"));
             }
+            let unstorable = masters.unstorable(source, product).await?;
+            (report.obstacles).extend(unstorable.map(|it| it.to_string()));
         }
     }
     Ok(report)

@@ -3,6 +3,7 @@
 //! Each caveat has a word. A migration or an import proceeds only if the operator has accepted it.
 
 mod search;
+mod unstorable;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,6 +11,7 @@ use std::fmt;
 use codis_core::server_version::ServerVersion;
 
 pub use self::search::{Search, find_caveats};
+pub use self::unstorable::find_unstorable;
 
 /// The modules whose keys have all their state in their dumps, apart from [`Caveat::Rules`].
 const MODULES: [&str; 8] = [

@@ -4,6 +4,8 @@ use codis_core::server_version::ServerVersion;
 
 use crate::caveats::has_unknown_module;
 use crate::link::field;
+use crate::obstacle::Unsupported;
+use crate::read::Kind;
 
 /// A major and a minor version.
 type Version = (u32, u32);
@@ -71,6 +73,15 @@ impl Features {
     /// Returns true if members of a set may have a TTL, which `SSCAN` does not show.
     pub(crate) fn has_member_ttls(self) -> bool {
         self.redis >= (8, 11)
+    }
+
+    /// Returns the TTLs that elements of this kind may have, if it cannot store them.
+    pub(crate) fn lacks_ttls_of(self, kind: Kind) -> Option<Unsupported> {
+        match kind {
+            Kind::ExpiringHash if !self.has_field_ttls => Some(Unsupported::FieldTtls),
+            Kind::ExpiringSet if !self.has_member_ttls() => Some(Unsupported::MemberTtls),
+            _ => None,
+        }
     }
 
     /// Returns true if it has `BLESS`.

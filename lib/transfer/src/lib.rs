@@ -54,7 +54,7 @@ mod sweep;
 mod target;
 mod witness;
 
-pub use caveats::{Accepted, Caveat, ELEMENT_LENGTH, Search, find_caveats};
+pub use caveats::{Accepted, Caveat, ELEMENT_LENGTH, Search, find_caveats, find_unstorable};
 pub use compare::{Comparison, Tally, compare, compare_filtered, compare_pinned};
 pub use copier::Copier;
 pub use duplicates::duplicates;

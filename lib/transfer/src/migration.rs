@@ -167,6 +167,9 @@ impl<P: Product> Migrations<P> {
             None => {
                 self.follow(call, source, target).await?;
                 let copied_at = Instant::now();
+                // The copier sees only the caveats that arise while it follows the slot.
+                let (servers, since) = ([source, target], Some(copied_at));
+                (self.caveats.check(&self.shared, call.slot, servers, since)).await?;
                 let followed = Followed {
                     source: source.to_owned(),
                     target: target.to_owned(),
@@ -239,7 +242,7 @@ impl<P: Product> Migrations<P> {
         }
         // The copier must not wait for this search, since it may hold other slots.
         let servers = [source, target];
-        self.caveats.check(&self.shared, call.slot, servers).await?;
+        (self.caveats.check(&self.shared, call.slot, servers, None)).await?;
         let queued = self.shared.product.leaving(source);
         // An idle task may end at this moment; the second attempt starts a new one.
         for _ in 0..2 {

@@ -40,7 +40,7 @@ const SENT_TOGETHER: usize = 64 * 1024;
 const CHECKED_FRACTION: u64 = 8;
 
 /// The key of a `RESTORE` that tests a dump format. It is never created.
-const PROBE_KEY: &[u8] = b"codis-transfer:format";
+pub(crate) const PROBE_KEY: &[u8] = b"codis-transfer:format";
 
 /// A part of a command.
 #[derive(Clone, Copy, Debug)]

@@ -209,6 +209,11 @@ fn check_signature(head: &[u8]) -> anyhow::Result<()> {
     if snapshot_version(head).is_some() || matches!(head[0], b'*' | b'#') {
         return Ok(());
     }
+    ensure!(
+        !head.starts_with(b"VCS"),
+        "it is a snapshot that Valkey has compressed as a whole: start valkey-server with it, and \
+         import from that server"
+    );
     for (at, signature, program) in PACKED {
         ensure!(
             !head.get(at..).is_some_and(|it| it.starts_with(signature)),

@@ -118,6 +118,38 @@ async fn an_element_that_would_crash_the_target_is_refused_or_rebuilt() {
 }
 
 #[codis_bed::test(flavor = "multi_thread")]
+async fn a_key_that_an_older_target_cannot_store_stops_an_import_before_its_first_write() {
+    let (source, target) = (start("redis-8"), Server::start(&[]));
+    let product = groups_of(&[&target]).start().await;
+    source.run(&[
+        "EVAL",
+        "for i = 1, 900 do redis.call('HSET', i, 'f', i) end",
+        "0",
+    ]);
+    source.run(&["HEXPIRE", "450", "900", "FIELDS", "1", "f"]);
+    let line = format!("codis-admin import run {} --cut-over", source.addr());
+    let message = refused(&product.board, &line, "has hash fields with a TTL");
+    assert!(message.contains("nothing was changed"), "{message}");
+    assert_eq!(target.run(&["DBSIZE"]).as_int(), Some(0));
+}
+
+/// The source fails its first copy, and gets the key before the second one follows it.
+#[codis_bed::test(flavor = "multi_thread")]
+async fn a_caveat_that_arises_between_two_tries_stops_an_import() {
+    let folder = tempfile::tempdir().unwrap();
+    let module = module(folder.path(), &["-DSERIES"]);
+    let [source, target] = [(); 2].map(|()| Server::start(&["--loadmodule", &module]));
+    let product = groups_of(&[&target]).start().await;
+    let mut import = super::attended(&product.board, &source);
+    let mut client = source.client();
+    for command in ["MULTI", "CLIENT KILL TYPE replica", "MARK k", "EXEC"] {
+        client.run(&Vec::from_iter(command.split(' ')));
+    }
+    import.prints("--accept compaction-rules");
+    assert_eq!(import.finish().0.code(), Some(1));
+}
+
+#[codis_bed::test(flavor = "multi_thread")]
 async fn the_source_takes_no_write_until_the_operator_reopens_it() {
     let (source, target) = (
         Server::start(&["--slowlog-log-slower-than", "0"]),

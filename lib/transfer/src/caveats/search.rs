@@ -77,6 +77,10 @@ pub async fn find_caveats(search: Search<'_>) -> Result<Vec<(Option<SlotId>, Cav
                 // A server without that command has no such keys.
                 Err(Error::Refused { reply, .. })
                     if Refusal::of(&reply) == Refusal::UnknownCommand => {}
+                Err(Error::Refused { reply, .. }) if Refusal::of(&reply).is_denial() => {
+                    let denial = reply.split(" (").next().unwrap_or_default();
+                    return Err(searcher.link.refused("BLESS|SCAN", denial));
+                }
                 found => found?,
             }
         }

@@ -228,10 +228,8 @@ impl<'a> Writer<'a> {
             if *ttl == GONE {
                 self.push(expiry.delete, &[name]);
             } else if let Some(millis) = ends_in(Some(ttl)) {
-                if kind == Kind::ExpiringHash && !features.has_field_ttls {
-                    self.refuse(Unsupported::FieldTtls);
-                } else if kind == Kind::ExpiringSet && !features.has_member_ttls() {
-                    self.refuse(Unsupported::MemberTtls);
+                if let Some(what) = features.lacks_ttls_of(kind) {
+                    self.refuse(what);
                 }
                 let millis = millis.to_string();
                 self.push(expiry.set, &[millis.as_bytes(), expiry.list, b"1", name]);

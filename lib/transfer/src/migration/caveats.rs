@@ -20,6 +20,7 @@ const VALID_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Searched {
+    began: Instant,
     until: Instant,
     accepted: Accepted,
     found: Result<Vec<(Option<SlotId>, Caveat)>, Failure>,
@@ -32,22 +33,27 @@ type Last = Arc<tokio::sync::Mutex<Option<Searched>>>;
 pub(super) struct Caveats(Mutex<BTreeMap<[String; 2], Last>>);
 
 impl Caveats {
-    /// Fails if the copy of a slot has a caveat that the operator has not accepted.
+    /// Fails if the copy of a slot has a caveat that the operator has not accepted. The search must
+    /// have begun after `since`, if that is set.
     pub(super) async fn check<P: Product>(
         &self,
         shared: &Shared<P>,
         slot: SlotId,
         servers: [&str; 2],
+        since: Option<Instant>,
     ) -> Result<(), Failure> {
         let last = Arc::clone(lock(&self.0).entry(servers.map(str::to_owned)).or_default());
         let (mut last, accepted) = (last.lock().await, shared.product.accepted());
-        let is_valid = |it: &Searched| Instant::now() < it.until && it.accepted == accepted;
+        let is_valid = |it: &Searched| {
+            Instant::now() < it.until && since <= Some(it.began) && it.accepted == accepted
+        };
         let searched = match last.take().filter(is_valid) {
             Some(searched) => searched,
             None => {
                 let began = Instant::now();
                 let found = search(shared, servers, &accepted).await;
                 Searched {
+                    began,
                     until: Instant::now() + VALID_FOR + began.elapsed(),
                     accepted,
                     found: found.map_err(|error| Failure::of(&error)),

@@ -61,7 +61,7 @@ impl Kind {
         }
     }
 
-    const fn scan(self) -> &'static str {
+    pub(crate) const fn scan(self) -> &'static str {
         match self {
             Self::Hash | Self::ExpiringHash => "HSCAN",
             Self::Set | Self::ExpiringSet => "SSCAN",
