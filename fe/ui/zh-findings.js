@@ -445,10 +445,13 @@ export const FINDINGS = {
   "Sentinel {addr} was removed, but still runs.": "Sentinel {addr} 已被移除，但仍在运行。",
   "A removed proxy can get leases from it, and accept writes that are then lost.": "已移除的 proxy 可能从它获得租约，并接受随后会丢失的写入。",
   "Stop it, and any proxy that was removed by force.": "请停止它，以及所有被强制移除的 proxy。",
-  "If no replica takes over within seconds, the standby replica {standby} may have writes that it lacks. Compare their data. Then promote that one, or give those writes up.":
+  "If no replica takes over within seconds, the replica {standby} may have writes that it lacks. Compare their data. Then promote that one, or give those writes up.":
     "如果几秒内没有 replica 接管，说明灾备 replica {standby} 可能有它缺少的写入。请先比较两者的数据，再提升该 replica，或放弃这些写入。",
-  "If no replica takes over within seconds, the master waits for the standby replica {standby}. Start that one, or repair its link. Or give up the later writes that it may have.":
+  "If no replica takes over within seconds, the master waits for the replica {standby}. Start that one, or repair its link. Or give up the later writes that it may have.":
     "如果几秒内没有 replica 接管，说明 master 在等待灾备 replica {standby}。请启动该 replica，或修复其链路；或放弃它可能拥有的更新写入。",
+  "Group {gid} had keys, and its master has started without data files.": "分组 {gid} 曾有键，但其主节点启动时没有数据文件。",
+  "All keys that the group had before are gone.": "该分组此前的所有键都已丢失。",
+  "Check that the disks of its servers are mounted, or restore a backup.": "请检查其服务器的磁盘是否已挂载，或从备份恢复。",
   "The master of group {gid} has opened without knowing whether the standby replica {standby} is newer.":
     "Group {gid} 的 master 已开放，但无法确定灾备 replica {standby} 的数据是否更新。",
   "That replica copies the master. Any later writes are then only in its old files.":

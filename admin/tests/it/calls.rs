@@ -125,7 +125,7 @@ async fn slots_are_assigned_only_when_confirmed() {
     stdout(&admin(&[&words[..], &["--confirm"]].concat()));
     let changes = dashboard.changes();
     let (call, body) = changes[0].split_once(" [").unwrap();
-    assert_eq!(call, "PUT /api/topom/slots/assign/X");
+    assert_eq!(call, "PUT /api/topom/slots/assign/X?check=keys");
     let body: serde_json::Value = serde_json::from_str(&format!("[{body}")).unwrap();
     assert_eq!(body, expected);
 
@@ -135,7 +135,7 @@ async fn slots_are_assigned_only_when_confirmed() {
     ));
     let changes = dashboard.changes();
     assert!(
-        changes[0].starts_with("PUT /api/topom/slots/assign/X/offline ["),
+        changes[0].starts_with("PUT /api/topom/slots/assign/X/offline?check=keys ["),
         "{changes:?}"
     );
 }

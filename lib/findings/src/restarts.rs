@@ -54,10 +54,6 @@ fn prefers_standby(
     symptom: Symptom,
 ) -> Symptom {
     let is_silent = seen.stats.server_poll(standby).up().is_none();
-    let kind = match is_standby(seen, standby) {
-        true => "standby replica",
-        false => "replica",
-    };
     let symptom = symptom.last_resort(match successor.or_else(|| runner_up(seen, gid)) {
         Some(replica) => masters::promotion(gid, replica) + " --force",
         None if is_silent && !seen.has_keys(master) => {
@@ -68,7 +64,7 @@ fn prefers_standby(
     if is_silent {
         return symptom
             .advice(format!(
-                "If no replica takes over within seconds, the master waits for the {kind} \
+                "If no replica takes over within seconds, the master waits for the replica \
                  {standby}. Start that one, or repair its link. Or give up the later writes that \
                  it may have."
             ))
@@ -76,7 +72,7 @@ fn prefers_standby(
     }
     symptom
         .advice(format!(
-            "If no replica takes over within seconds, the {kind} {standby} may have \
+            "If no replica takes over within seconds, the replica {standby} may have \
              writes that it lacks. Compare their data. Then promote that one, or give those writes \
              up."
         ))

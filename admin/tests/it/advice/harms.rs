@@ -231,7 +231,7 @@ async fn a_harmful_file_keeps_its_setting_stored_and_an_assignment_warns() {
     .await;
     for (words, warning) in [
         (
-            &["slots", "assign", "7", "--to=2", "--confirm"][..],
+            &["slots", "assign", "7", "--to=2", "--confirm", "--force"][..],
             "no longer see the keys",
         ),
         (

@@ -79,7 +79,7 @@ async fn kept_records_outrank_the_keys() {
         printed.contains("and each migration starts at"),
         "{printed}"
     );
-    let assign = "codis-admin slots assign 861 --to 2 --confirm";
+    let assign = "codis-admin slots assign 861 --to 2 --confirm --force";
     refused(board, &format!("{RECOVER} --owner 861=2"), assign);
     assert_eq!(board.stats().await.slots[861].group_id, 1);
     proxy.process.restart().unwrap();

@@ -200,11 +200,17 @@ impl CrashRun {
                 let Some(master) = group.servers.first() else {
                     continue;
                 };
-                let found = redis_call(&master.addr, &["EXISTS", key]).await.unwrap();
-                let (found, id) = (found == redis::Value::Int(1), group.id);
-                let right = found == (id == owner);
-                let at = &self.at;
-                assert!(right, "{at}: {key} of group {owner} at group {id}: {found}");
+                let is_there = async || {
+                    let found = redis_call(&master.addr, &["EXISTS", key]).await;
+                    found.unwrap() == redis::Value::Int(1)
+                };
+                if group.id == owner {
+                    assert!(is_there().await, "{}: group {owner} lacks {key}", self.at);
+                } else {
+                    // The old owner of a copied slot is swept after the slot has migrated.
+                    let what = format!("{key} has left group {}", group.id);
+                    self.until(&what, async || !is_there().await).await;
+                }
             }
         }
     }

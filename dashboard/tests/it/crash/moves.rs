@@ -8,6 +8,7 @@ use super::{Operation, Plan};
 use codis_bed::double::Double;
 use codis_bed::plain::Server;
 use codis_bed::product::free_port;
+use codis_bed::proxy_double::ProxyDouble;
 
 /// Groups of servers that speak SLOTS*, and the slots that move between them.
 const FIRST: u32 = 3;
@@ -56,6 +57,9 @@ fn owner(stats: &Stats) -> u32 {
 pub(super) async fn one_slot(plan: Plan) {
     let mut stage = CrashRun::new(plan, "").await;
     let sites = sites(&mut stage).await;
+    // Keys move by commands only beside a proxy of Codis 3.2.
+    let old = ProxyDouble::start("codis-3.2").await;
+    stage.put(&format!("proxy/create/X/{}", old.addr)).await;
     fill(&mut stage, SLOT, 5, &sites[0]);
     stage.at_each_write("move a slot", OneSlot).await;
 }

@@ -235,6 +235,7 @@ impl<'a> Calls<'a> {
         let changes = [
             "slots/action/disabled/X/1",
             "slots/action/interval/X/0",
+            "slots/action/accept/X/compaction-rules/1",
             "slots/action/create/X/310/5",
             "slots/action/create-some/X/4/5/1",
             "slots/action/create-range/X/320/321/5",

@@ -79,7 +79,7 @@ async fn a_master_with_older_files_waits_for_an_operator() {
     let advice = async |group: u32| {
         let findings = board.status().await.findings.into_iter();
         let mut own = findings.filter(|it| it.code == "master-follows" && it.groups == [group]);
-        own.find(|it| it.advice.contains("the standby replica"))
+        own.find(|it| it.advice.contains("Then promote that one"))
     };
     until("the status names the choices", async || {
         advice(1).await.is_some() && advice(2).await.is_some()
