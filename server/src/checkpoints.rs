@@ -134,8 +134,10 @@ impl Keeper<'_> {
                     let message = subscription.take_value(len?)?;
                     let text = message.as_array().and_then(|it| it.last()?.as_str());
                     let announced = text.and_then(|it| it.parse::<Announcement>().ok());
-                    let is_new = |it: &Checkpoint| Some(*it) != self.file.reached().last;
-                    match announced.map(|it| it.checkpoint).filter(is_new) {
+                    let is_new = |it: &Announcement| {
+                        !session.is("run_id", &it.run_id) && !self.has_stored(it.checkpoint)
+                    };
+                    match announced.filter(is_new).map(|it| it.checkpoint) {
                         None => continue,
                         new => new,
                     }
@@ -160,6 +162,12 @@ impl Keeper<'_> {
                 self.publish(session).await?;
             }
         }
+    }
+
+    /// Returns true if this is the last checkpoint, and no rewrite has followed it.
+    fn has_stored(&self, checkpoint: Checkpoint) -> bool {
+        let reached = (self.position)().and_then(|it| self.file.reached_at(it));
+        Some(checkpoint) == self.file.reached().last && !reached.is_some_and(|it| it.is_rewritten)
     }
 
     async fn publish(&self, session: &mut Session) -> Result<(), Error> {

@@ -59,21 +59,30 @@ impl CheckpointFile {
 
     /// Returns how far files reach that end at `position`; `None` if checkpoints are off.
     pub(crate) fn reached_at(&self, position: Position) -> Option<Reached> {
+        let entry = self.covered_at(position)?;
+        Some(Reached {
+            is_rewritten: entry.position.file < position.file,
+            ..entry.reached
+        })
+    }
+
+    fn covered_at(&self, position: Position) -> Option<Entry> {
         let covered = self.entries.iter().rfind(|it| it.position <= position);
-        let before_all = Reached {
-            last: None,
+        let reached = Reached {
             reach: self.entries.first()?.reached.reach.saturating_sub(1),
+            ..Reached::default()
         };
-        Some(covered.map_or(before_all, |it| it.reached))
+        Some(covered.copied().unwrap_or(Entry { reached, position }))
     }
 
     /// Drops the checkpoints that the files lacked when they ended at `found`. The next writes
     /// would otherwise seem to cover those. The files end at `position` now.
     pub(crate) fn rebase(&mut self, found: Position, position: Position) -> io::Result<()> {
         let is_covered = |it: &Entry| it.position <= found.min(position);
-        match self.reached_at(found) {
-            Some(reached) if !self.entries.iter().all(is_covered) => {
-                self.store(vec![Entry { reached, position }])
+        match self.covered_at(found) {
+            Some(mut entry) if !self.entries.iter().all(is_covered) => {
+                entry.position = entry.position.min(position);
+                self.store(vec![entry])
             }
             Some(_) | None => Ok(()),
         }
@@ -119,7 +128,11 @@ fn parse(text: &str) -> Option<Vec<Entry>> {
         let mut number = || words.next()?.parse().ok();
         let (reach, file, bytes) = (number()?, number()?, number()?);
         Some(Entry {
-            reached: Reached { last, reach },
+            reached: Reached {
+                last,
+                reach,
+                is_rewritten: false,
+            },
             position: Position { file, bytes },
         })
     };
@@ -164,6 +177,18 @@ mod tests {
     }
 
     #[test]
+    fn a_rewrite_after_the_last_covered_checkpoint_is_shown_at_each_start() {
+        let dir = written();
+        let mut file = CheckpointFile::open(dir.path());
+        let checkpoint = file.reached().last.unwrap();
+        file.add(checkpoint, at(3, 50)).unwrap();
+        let is_rewritten = |file: &CheckpointFile, at| file.reached_at(at).unwrap().is_rewritten;
+        assert!(!is_rewritten(&file, at(3, 50)));
+        file.rebase(at(3, 40), at(3, 40)).unwrap();
+        assert!(is_rewritten(&file, at(3, 50)));
+    }
+
+    #[test]
     fn later_writes_do_not_bring_back_a_lost_checkpoint() {
         let dir = written();
         let mut file = CheckpointFile::open(dir.path());
@@ -188,7 +213,8 @@ mod tests {
         fn any_entries_fit_and_are_read(numbers in prop::collection::vec(any::<[u64; 5]>(), 0..7)) {
             let entry = |[id, number, reach, file, bytes]: [u64; 5]| {
                 let last = (id % 4 > 0).then_some(Checkpoint { master: ServerId(id), number });
-                Entry { reached: Reached { last, reach }, position: at(file, bytes) }
+                let reached = Reached { last, reach, is_rewritten: false };
+                Entry { reached, position: at(file, bytes) }
             };
             let entries = Vec::from_iter(numbers.into_iter().map(entry));
             prop_assert_eq!(format(&entries).len(), BYTES);

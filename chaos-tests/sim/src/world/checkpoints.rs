@@ -41,6 +41,16 @@ impl Companion {
         self.stored.last().map(|it| it.1).unwrap_or_default()
     }
 
+    fn is_rewritten(&self, position: Position) -> bool {
+        self.stored.last().is_some_and(|(at, _)| at.0 < position.0)
+    }
+
+    /// Returns the highest number that files have which end at `position`.
+    pub(super) fn reach_at(stored: &Stored, position: Position) -> u64 {
+        let covered = stored.iter().rfind(|(at, _)| *at <= position);
+        covered.map_or(0, |(_, reached)| reached.reach)
+    }
+
     fn store(&mut self, position: Position, checkpoint: Checkpoint) {
         self.stored
             .push((position, self.reached().then(checkpoint)));
@@ -59,7 +69,11 @@ impl World {
         let member = &mut self.nodes[node];
         let (keys, own) = (&member.node.keys, &mut member.companion);
         own.stored.retain(|(at, _)| *at <= keys.position());
-        own.loaded = (own.reached(), keys.written(), keys.rewritten());
+        let reached = Reached {
+            is_rewritten: own.is_rewritten(keys.position()),
+            ..own.reached()
+        };
+        own.loaded = (reached, keys.written(), keys.rewritten());
         own.led = None;
     }
 
@@ -82,7 +96,7 @@ impl World {
         }
     }
 
-    fn has_checkpoints(&self) -> bool {
+    pub(super) fn has_checkpoints(&self) -> bool {
         let is_off = [Sabotage::NoCheckpoints, Sabotage::UnseenRewrites].contains(&self.sabotage);
         self.plan.has_snapshots() && !is_off
     }
@@ -150,7 +164,7 @@ impl World {
         let Some((.., last)) = own.coming.extract_if(.., has_arrived).last() else {
             return;
         };
-        if own.reached().last != Some(last) {
+        if own.reached().last != Some(last) || own.is_rewritten(server.keys.position()) {
             own.store(server.keys.position(), last);
         }
         self.announce(node, last, last.master.0 as usize - 1);

@@ -3,15 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::Addr;
+use codis_core::identity::Announcement;
 
+use super::addresses::id_of;
 use super::boot::Boot;
-use super::checkpoints::Stored;
-use super::{World, log};
+use super::checkpoints::{Companion, Stored};
+use super::{Process, World, log};
+use crate::brain::Brain;
 use crate::check::Rule;
 use crate::fault::{DiskFault, Fault, Restore};
 use crate::keyspace::Keyspace;
 use crate::node::Life;
 use crate::plan::SITES;
+
+/// The difference between two checkpoints that orders their disks, in milliseconds.
+const NOTICED_AFTER: u64 = 3000;
 
 /// The copies of disks, and what has become of them.
 #[derive(Debug, Default)]
@@ -78,6 +84,12 @@ impl World {
             erased: None,
             down: restore.down,
         });
+        if restore.wipes_sentinels {
+            (self.sentinels.iter_mut()).for_each(|it| it.checkpoints.clear());
+        }
+        if !self.can_be_noticed(node, &copy) {
+            return;
+        }
         log!(self, "n{} gets an old snapshot of its disk", node + 1);
         let member = &mut self.nodes[node];
         let touched = restore.renews_times.then_some(self.now);
@@ -86,9 +98,26 @@ impl World {
         member.boot.was_erased = true;
         member.companion.stored = copy.checkpoints;
         self.snapshots.restored.insert(group);
-        if restore.wipes_sentinels {
-            (self.sentinels.iter_mut()).for_each(|it| it.checkpoints.clear());
-        }
+    }
+
+    /// Returns true if another disk, or each sentinel, has a checkpoint from well after the copy.
+    /// Neither may be so just after a full sync, and then no rule can tell the disks apart.
+    fn can_be_noticed(&self, node: usize, copy: &Copy) -> bool {
+        let (group, id) = (self.nodes[node].node.group, id_of(node));
+        let later = Companion::reach_at(&copy.checkpoints, copy.keys.position()) + NOTICED_AFTER;
+        let others = self.nodes_of(group).into_iter().filter(|it| *it != node);
+        let mut others = others.map(|it| &self.nodes[it]);
+        let is_later =
+            |it: &Announcement| it.checkpoint.master == id && it.checkpoint.number > later;
+        let knows = |it: &Process| match it.brain.as_ref().and_then(Brain::ours) {
+            Some(machine) => machine.checkpoints().any(|it| is_later(it.1)),
+            None => it.checkpoints.iter().any(|it| is_later(&it.1)),
+        };
+        !self.has_checkpoints()
+            || others.any(|it| {
+                Companion::reach_at(&it.companion.stored, it.node.keys.position()) > later
+            })
+            || self.sentinels.iter().all(knows)
     }
 
     /// Returns true if no acknowledged write of a group may be lost.
@@ -98,7 +127,9 @@ impl World {
 
     /// Checks that a sentinel reports no loss of a master that has synced each write.
     pub(super) fn check_alarm(&mut self, who: usize, node: usize, report: &str) {
-        if self.plan.has_snapshots() && self.is_durable(self.nodes[node].node.group) {
+        // A former master may have later commands, which no client saw acknowledged.
+        let is_of_files = self.plan.has_snapshots() && !report.contains("later command");
+        if is_of_files && self.is_durable(self.nodes[node].node.group) {
             let text = format!("s{} reports {report}, which lost no data", who + 1);
             self.fail(Rule::LostData, text);
         }

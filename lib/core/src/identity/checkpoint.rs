@@ -101,11 +101,13 @@ pub struct Reached {
     pub last: Option<Checkpoint>,
     /// They lack each checkpoint of their own server with a higher number.
     pub reach: u64,
+    /// They were rewritten after `last`. A full sync does that too, so they may have much more.
+    pub is_rewritten: bool,
 }
 
 impl Reached {
-    /// The starts of the names of the directories that show `last` and `reach`.
-    pub const PREFIXES: [&str; 2] = ["checkpoint-", "reach-"];
+    /// The starts of the names of the directories that show its fields.
+    pub const PREFIXES: [&str; 3] = ["checkpoint-", "reach-", "beyond-"];
 
     /// Returns the state after a further checkpoint.
     #[must_use]
@@ -113,22 +115,28 @@ impl Reached {
         Self {
             last: Some(checkpoint),
             reach: self.reach.max(checkpoint.number),
+            is_rewritten: false,
         }
     }
 
     /// Returns the names of the directories that show it.
     pub fn names(self) -> impl Iterator<Item = String> {
-        let [last, reach] = Self::PREFIXES;
-        let last = self.last.map(|it| format!("{last}{it}"));
-        last.into_iter().chain([format!("{reach}{}", self.reach)])
+        let [last, reach, beyond] = Self::PREFIXES;
+        let names = [
+            self.last.map(|it| format!("{last}{it}")),
+            Some(format!("{reach}{}", self.reach)),
+            (self.is_rewritten).then(|| format!("{beyond}{}", self.reach)),
+        ];
+        names.into_iter().flatten()
     }
 
     /// Reads those directories in a path. Returns `None` for a server without checkpoints.
     pub fn of_path(path: &str) -> Option<Self> {
         // The operator's directories precede that of the id, and may have any name.
         let (_, path) = path.rsplit_once(super::ID_PREFIX)?;
-        let [last, reach] = Self::PREFIXES;
+        let [last, reach, beyond] = Self::PREFIXES;
         Some(Self {
+            is_rewritten: find_in_path::<u64>(path, beyond).is_some(),
             last: find_in_path(path, last),
             reach: find_in_path(path, reach)?,
         })
@@ -163,7 +171,8 @@ mod tests {
             let checkpoint = Checkpoint { master: ServerId(id), number };
             let message = Announcement { checkpoint, run_id };
             prop_assert_eq!(message.to_string().parse(), Ok(message));
-            let reached = Reached::default().then(checkpoint);
+            let is_rewritten = id.is_multiple_of(2);
+            let reached = Reached { is_rewritten, ..Reached::default().then(checkpoint) };
             let names = Vec::from_iter(reached.names()).join("/../");
             let path = format!("/reach-1/server-id-{}/{names}/../redis.conf", ServerId(id));
             prop_assert_eq!(Reached::of_path(&path), Some(reached));

@@ -61,6 +61,11 @@ impl Info {
 }
 
 impl Loaded {
+    /// Returns true if its last checkpoint is the loaded one, and a rewrite had followed that.
+    pub(crate) fn may_be_beyond(&self) -> bool {
+        (self.reached).is_some_and(|it| it.is_rewritten && it.last == self.checkpoint)
+    }
+
     /// Records an INFO reply of the server. For a master, `published` is the last checkpoint of
     /// its group.
     pub(crate) fn note(&mut self, info: &Info, published: Option<Announcement>) {

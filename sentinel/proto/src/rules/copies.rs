@@ -60,6 +60,8 @@ pub struct Other {
     pub is_running_member: bool,
     /// Its last checkpoint, and whether this master has published that.
     pub checkpoint: Option<(Checkpoint, bool)>,
+    /// Its files were rewritten after that checkpoint, so a full sync may have taken it further.
+    pub may_be_beyond: bool,
     /// It has not restarted, and may have followed the master until the crash.
     pub has_kept_running: bool,
     /// How its replication id relates to the master's.
@@ -132,7 +134,9 @@ enum Age {
 /// clock can be wrong.
 fn age(master: &Restarted, copy: &Other) -> Age {
     let reached = master.reached.filter(|it| it.last.is_some());
-    if let Some(((own, _), reached)) = copy.checkpoint.zip(reached) {
+    let both = copy.checkpoint.zip(reached);
+    let both = both.filter(|((own, _), reached)| !copy.may_be_beyond || own.number > reached.reach);
+    if let Some(((own, _), reached)) = both {
         return match Duration::from_millis(reached.reach.abs_diff(own.number)) > BEHIND_MIN {
             true if own.number < reached.reach => Age::Behind,
             // The master's disk is from before its promotion.

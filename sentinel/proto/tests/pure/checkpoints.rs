@@ -172,6 +172,32 @@ fn an_old_disk_waits_for_replicas_that_are_down() {
 }
 
 #[test]
+fn an_old_disk_waits_for_a_replica_that_still_loads() {
+    let mut world = group(false);
+    let disks = [THEN, NOW, THEN].map(|it| Some(disk(it)));
+    crash(&mut world, Sentinels::Run, disks);
+    let replica = edit(&mut world, 2);
+    (replica.loading, replica.master) = (true, Some(server(1)));
+    assert_eq!(open_server(&mut world), None, "{}", world.log());
+    edit(&mut world, 2).loading = false;
+    assert_eq!(open_server(&mut world), Some(2), "{}", world.log());
+}
+
+/// The member has synced in full, and has crashed before it received the next checkpoint.
+#[test]
+fn an_old_checkpoint_before_a_rewrite_does_not_make_a_member_older() {
+    let mut world = group(false);
+    let disks = [THEN, THEN - 60, THEN - 30].map(|it| Some(disk(it)));
+    crash(&mut world, Sentinels::Run, disks);
+    let synced = Disk {
+        time: NOW,
+        ..disk(THEN - 60)
+    };
+    edit(&mut world, 2).trouble = report(2, synced, "beyond-1");
+    assert_eq!(open_server(&mut world), Some(2), "{}", world.log());
+}
+
+#[test]
 fn a_loss_is_reported_if_all_disks_are_old() {
     for sentinels in [Sentinels::Run, Sentinels::Restart] {
         let mut world = group(false);

@@ -86,6 +86,7 @@ impl Master {
     /// Returns true if a replica lacks checkpoints that this sentinel has seen.
     pub(super) fn lacks_checkpoints(&self, replica: &Replica) -> bool {
         let both = self.checkpoint.as_ref().zip(replica.server.loaded.reached);
+        let both = both.filter(|_| !replica.server.loaded.may_be_beyond());
         both.is_some_and(|(last, _)| {
             let own = self.number_of(replica).unwrap_or(0);
             Duration::from_millis(last.checkpoint.number.saturating_sub(own)) > BEHIND_MIN

@@ -128,6 +128,7 @@ impl Master {
             past: self.past_of(restart, replica),
             is_running_member: self.has_outlived_master(replica),
             checkpoint: self.checkpoint_beside_master(replica),
+            may_be_beyond: loaded.may_be_beyond(),
             has_kept_running: has_stream && !has_restarted && may_have_all,
             lead: self.lead_of(replica),
             has_tail: loaded.tail != Tail::default(),
@@ -170,7 +171,10 @@ impl Master {
         let over_master = || Some(self.lead_of(rival)? - self.lead_of(candidate)?);
         Rivals {
             offsets: in_one_stream.map(|(theirs, own)| (theirs.data.offset, own.data.offset)),
-            checkpoints: numbers.filter(|it| *it != (0, 0)),
+            checkpoints: numbers.filter(|(theirs, own)| {
+                let lower = if theirs < own { rival } else { candidate };
+                (*theirs, *own) != (0, 0) && !lower.server.loaded.may_be_beyond()
+            }),
             lead: (tails.and_then(|(theirs, own)| theirs.lead_over(own))).or_else(over_master),
             // It was a member, and nothing shows that it has lost writes since.
             is_candidate_whole: !self.in_sync.excludes(candidate)

@@ -41,7 +41,8 @@ impl Master {
 
     /// Returns true for a replica that cannot be promoted now, and may be newer than an old disk.
     fn is_stranded(&self, core: &Core, replica: &Replica) -> bool {
-        if Self::may_be_forced(core, replica) || self.in_sync.is_waived() {
+        let is_loading = replica.info().is_some_and(|info| info.loading);
+        if (Self::may_be_forced(core, replica) && !is_loading) || self.in_sync.is_waived() {
             return false;
         }
         match self.order_of(core, replica) {

@@ -120,6 +120,8 @@ pub(super) struct Disk {
     /// The writes that are in its snapshot. The others are in its append-only file.
     base: usize,
     rewritten_at: u32,
+    /// When it has last stored a checkpoint.
+    marked_at: u32,
     /// The step at which each write has reached the disk.
     times: Vec<u32>,
     /// Each checkpoint, with the number of writes before it.
@@ -135,6 +137,7 @@ impl Disk {
     fn mark(&mut self, master: ServerId, now: u32) {
         let checkpoint = Checkpoint::after(master, 0, STEP * now);
         self.checkpoints.push((self.log.len(), checkpoint));
+        self.marked_at = now;
     }
 
     fn rewrite(&mut self, now: u32) {
@@ -172,7 +175,10 @@ impl Disk {
 
     fn reached(&self) -> Reached {
         let checkpoints = self.checkpoints.iter();
-        checkpoints.fold(Reached::default(), |reached, (_, it)| reached.then(*it))
+        Reached {
+            is_rewritten: self.marked_at < self.rewritten_at,
+            ..checkpoints.fold(Reached::default(), |reached, (_, it)| reached.then(*it))
+        }
     }
 
     pub(super) fn has_all_of(&self, other: &Self) -> bool {
@@ -274,7 +280,11 @@ impl History {
             Fate::LoadsSnapshot => before.first(before.base),
         };
         if fate == Fate::GetsOldFiles {
-            disk.rewritten_at = self.events.len() as u32 + 1;
+            let now = self.events.len() as u32 + 1;
+            if disk.marked_at >= disk.rewritten_at {
+                disk.marked_at = now;
+            }
+            disk.rewritten_at = now;
             disk.times.fill(disk.rewritten_at);
         }
         let has_aof = ![Fate::KeepsRunning, Fate::LoadsSnapshot].contains(&fate);
@@ -390,6 +400,7 @@ impl Case<'_> {
             },
             is_running_member: is_member && is_running,
             checkpoint: checkpoint.map(|it| (it, has_id && it.master == MASTER)),
+            may_be_beyond: self.reached(copy).is_some_and(|it| it.is_rewritten),
             has_kept_running: is_running && !history.is_cut,
             stream: match master.fate {
                 Fate::LoadsSnapshot if has_stream => {
