@@ -70,7 +70,9 @@ impl World {
         let all = self.nodes_of(group);
         let node = (restore.pick).map_or(self.master_of(group), |it| all[it % all.len()]);
         let is_member = |it: &usize| self.sets.is_in_each(group, &self.nodes[*it].node.run_id);
-        if running != all || !all.iter().all(is_member) {
+        // A master without keys waits for an operator while a replica has any.
+        let is_empty = self.nodes[self.master_of(group)].node.keys.count() == 0;
+        if running != all || !all.iter().all(is_member) || is_empty {
             return;
         }
         let Some(copy) = self.snapshots.copies.remove(&node) else {

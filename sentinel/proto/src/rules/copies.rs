@@ -134,15 +134,16 @@ enum Age {
 /// clock can be wrong.
 fn age(master: &Restarted, copy: &Other) -> Age {
     let reached = master.reached.filter(|it| it.last.is_some());
-    let both = copy.checkpoint.zip(reached);
-    let both = both.filter(|((own, _), reached)| !copy.may_be_beyond || own.number > reached.reach);
-    if let Some(((own, _), reached)) = both {
-        return match Duration::from_millis(reached.reach.abs_diff(own.number)) > BEHIND_MIN {
-            true if own.number < reached.reach => Age::Behind,
+    if let Some(((own, _), reached)) = copy.checkpoint.zip(reached) {
+        let are_apart = Duration::from_millis(reached.reach.abs_diff(own.number)) > BEHIND_MIN;
+        let is_same_master = reached.last.is_some_and(|it| it.master == own.master);
+        match (are_apart, own.number > reached.reach) {
             // The master's disk is from before its promotion.
-            true if reached.last.is_some_and(|it| it.master == own.master) => Age::Later,
-            true | false => Age::Level,
-        };
+            (true, true) if is_same_master => return Age::Later,
+            _ if copy.may_be_beyond => {}
+            (true, false) => return Age::Behind,
+            _ => return Age::Level,
+        }
     }
     match copy.file_times {
         Some((own, theirs)) if own + SKEW_MAX < theirs => Age::Earlier,
