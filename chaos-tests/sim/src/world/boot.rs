@@ -178,6 +178,7 @@ impl World {
         };
         let keys = &self.nodes[node].node.keys;
         let (has_keys, data_age) = (keys.count() > 0, self.now.since(keys.written()));
+        let has_commands = self.plan.has_snapshots() && keys.bytes() > 0;
         let servers = self.probe(node);
         let is_forced = self.may_start_empty(node, waited);
         let facts = Facts {
@@ -185,7 +186,10 @@ impl World {
             answers: &place.answers,
             own: &place.own,
             before: &before,
-            has_data: has_keys || self.sabotage == Sabotage::NeverEmpty || is_forced,
+            has_data: has_keys
+                || has_commands
+                || self.sabotage == Sabotage::NeverEmpty
+                || is_forced,
             servers: &servers,
             waited,
             wait: WAIT,

@@ -61,6 +61,8 @@ impl Master {
             return Finding::Open;
         };
         let (mut unanswered, mut lacks, mut gone) = (Vec::new(), None, None);
+        // A synced master has fewer keys only after deletions.
+        let is_synced = self.restarted().is_some_and(|it| it.is_synced());
         let replicas = self.replicas.iter();
         for (addr, replica) in replicas.filter(|(addr, _)| !restart.outdates(addr, &master)) {
             // A standby counts here too, although only an operator can promote it.
@@ -82,7 +84,8 @@ impl Master {
                     }
                 }
             }
-            let before = had_more(&master, replica, restart).filter(|_| !self.may_lag(replica));
+            let before = had_more(&master, replica, restart);
+            let before = before.filter(|_| !(is_synced || self.may_lag(replica)));
             let synced = |what| format!("{addr} {what}, and has since synced with it");
             gone = gone.or(before.map(synced));
         }
@@ -90,8 +93,6 @@ impl Master {
         // once it has its votes, and reports an old seal then.
         gone = gone.filter(|_| !self.has_old_seal());
         if self.policy().measures_lag() {
-            // A synced master has fewer keys only after deletions.
-            let is_synced = self.restarted().is_some_and(|it| it.is_synced());
             let shrinkage = restart.shrinkage(&master, self.replicas.is_empty());
             gone = gone.or(shrinkage.filter(|_| !is_synced));
             gone = gone.or_else(|| self.aof_loss());
