@@ -228,7 +228,7 @@ impl<'a> Attempt<'a> {
                 return Err(format!(
                     "--owner does not apply, because no process contradicts the records; to serve \
                      the keys that group {group} has, run codis-admin slots assign {slot} --to \
-                     {group} --confirm"
+                     {group} --confirm --force"
                 ));
             }
         }

@@ -140,7 +140,7 @@ fn age(master: &Restarted, copy: &Other) -> Age {
         match (are_apart, own.number > reached.reach) {
             // The master's disk is from before its promotion.
             (true, true) if is_same_master => return Age::Later,
-            _ if copy.may_be_beyond => {}
+            _ if copy.may_be_beyond && master.is_ruined() => {}
             (true, false) => return Age::Behind,
             _ => return Age::Level,
         }
