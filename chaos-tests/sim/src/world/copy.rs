@@ -33,7 +33,7 @@ pub(super) struct Copies {
     /// By term and slot: the call of the last sweep, which ends that dashboard's earlier copies.
     swept: BTreeMap<(Option<Term>, u16), u64>,
     /// The version of each key in the last complete copy of its slot.
-    completed: BTreeMap<Key, Option<u64>>,
+    pub(super) completed: BTreeMap<Key, Option<u64>>,
 }
 
 impl World {

@@ -379,10 +379,9 @@ impl World {
     pub(super) fn check_sweep(&mut self, node: usize, key: Key) {
         let (owner, keys) = (self.owner_of(key.0), &self.nodes[node].node.keys);
         let acked = self.history.last_acked(key).map(|write| write.value);
-        let version = keys
-            .get(key)
-            .min(acked)
-            .filter(|_| self.history.counts(key));
+        // A later version is from an unfinished copy back to `node`, which has never served it.
+        let flipped = self.copies.completed.get(&key).copied().flatten();
+        let version = (keys.get(key).min(acked).min(flipped)).filter(|_| self.history.counts(key));
         let received = self
             .servers_of(owner)
             .filter(|it| it.node.keys.had(key) >= version)
