@@ -92,6 +92,14 @@ fn rare_sequences_break_no_rule() {
         (19436, Profile::Runbook, "+failover-loss"),
         // The old master returns with more writes while its successor is promoted.
         (8124, Profile::Fence, "has answered during the promotion"),
+        // A sentinel hears the master again while it writes its vote.
+        (
+            18656,
+            Profile::Runbook,
+            "-failover-abort-not-elected master demo-2",
+        ),
+        // Older records bring back the mark of a flip while its slot is copied back.
+        (17450, Profile::Rollback, "the records go from version"),
         // After a power cut, the only two sentinels have floors but no version.
         (10692, Profile::Power, "leads under Some(Term(2))"),
         // A leader that is cut off demotes the master, which the others then confirm.

@@ -30,6 +30,8 @@ use crate::schedule::{Key, Who, sooner};
 
 /// A switchover stops waiting for the fence at the old master when so much of that time is left.
 const PROMOTION_RESERVE: Duration = Duration::from_secs(1);
+/// How long a winner waits for the vote of a peer that may have heard the master again.
+const NEWER_OPINION_MAX: Duration = Duration::from_millis(250);
 /// How long the choice of a candidate waits for fresh INFO.
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
 /// The same where a late replica may have acknowledged writes, so that no other can be chosen.
@@ -131,9 +133,14 @@ impl Master {
         let subscribed_by = self.server.role_since + TENURE_MIN;
         let is_planned = failover.forced && self.server.node.s_down.is_none();
         let is_early = is_planned && !self.settings.lease.is_zero() && core.now < subscribed_by;
+        let (asked_until, quorum) = (failover.started + NEWER_OPINION_MAX, self.quorum as usize);
+        let is_disputed = !failover.forced
+            && core.now < asked_until
+            && (self.peers).awaits_newer_opinion(core, failover.epoch, quorum);
         match tally {
             Tally::Won if !over && failover.confirms => self.begin_check(core, failover),
             Tally::Won if !over && is_early => Next::At(Some(subscribed_by.min(ends))),
+            Tally::Won if !over && is_disputed => Next::At(Some(asked_until.min(ends))),
             Tally::Won if !over && !core.stall.is_tilt() => {
                 self.candidacy.note_won(core.now);
                 self.emit_for(core, "+elected-leader", &Who::Master);

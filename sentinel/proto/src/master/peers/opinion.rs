@@ -137,6 +137,21 @@ impl Peers {
         self.known.values().any(|peer| peer.answers.has_retracted)
     }
 
+    /// Returns true if a voter of `epoch` reaches the master, and the `quorum` needs an opinion
+    /// from before that election. The vote that its sentinel is writing will have a newer one.
+    pub(crate) fn awaits_newer_opinion(&self, core: &Core, epoch: Epoch, quorum: usize) -> bool {
+        let peers = self.known.values();
+        let voters = peers
+            .clone()
+            .filter(|it| it.answers.ballot(epoch).is_some());
+        let is_down = |peer: &&Peer| peer.answers.down_at().is_some();
+        let agreeing = voters.clone().filter(is_down).count();
+        let mut supporters = peers.filter(is_down);
+        agreeing < voters.count()
+            && agreeing + 1 < quorum
+            && supporters.any(|it| it.writes_until(core, epoch).is_some())
+    }
+
     pub(crate) fn clear_retractions(&mut self) {
         for peer in self.known.values_mut() {
             peer.answers.has_retracted = false;
