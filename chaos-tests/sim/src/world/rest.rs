@@ -25,6 +25,9 @@ const STUCK: Duration = Duration::from_secs(40);
 /// How long writes may take to resume while a site is gone.
 const RECOVER_WITHIN: Duration = Duration::from_secs(60);
 
+/// How long a group waits for a standby replica before an operator comes.
+const CONTINUE_AFTER_SECONDS: u64 = 40;
+
 impl World {
     /// Checks the world while some faults remain. Returns true when these may end too.
     pub(super) fn look_at_degraded(&mut self, elapsed: Duration) -> bool {
@@ -43,7 +46,8 @@ impl World {
         !self.can_recover()
     }
 
-    /// Whether a majority of the sentinels has its state, and each group a server with its data.
+    /// Whether a majority of the sentinels has its state and permits the fence, and each group has
+    /// a server with its data.
     fn can_recover(&self) -> bool {
         let has_state = |it: &&super::Process| {
             // It gets the version back only from a leader whose records a majority has confirmed.
@@ -58,7 +62,9 @@ impl World {
             let has_data = !boot.is_erased && !boot.is_empty_replica;
             !self.net.off[self.plan.node_host(node)] && has_data && *is_on_record
         };
-        self.sentinels.iter().filter(has_state).count() > self.sentinels.len() / 2
+        let willing = (0..self.sentinels.len()).filter(|who| self.plan.supports_fence(*who));
+        let willing = willing.map(|who| &self.sentinels[who]);
+        willing.filter(has_state).count() > self.sentinels.len() / 2
             && (0..self.groups.len()).all(|group| self.nodes_of(group).into_iter().any(is_good))
     }
 
@@ -134,6 +140,9 @@ impl World {
         }
         (0..SLOTS).for_each(|slot| self.settle_doubt(slot));
         self.delete_leftovers();
+        if seconds > self.plan.heal_at.since(Moment(0)).as_secs() + CONTINUE_AFTER_SECONDS {
+            (0..self.groups.len()).for_each(|group| self.continue_zone(group));
+        }
     }
 
     /// Deletions are asynchronous too: keys that were swept return if the old owner loses its

@@ -182,11 +182,14 @@ impl World {
         if let Some(replacement) = cluster.placement().replacing.values().next() {
             return Some(format!("{replacement:?} is unfinished"));
         }
+        let retired = |addr: &Addr| cluster.placement().retired.get(&addr.to_string());
+        let is_withdrawn = |addr: &Addr| retired(addr).is_some_and(|it| it.is_withdrawn);
         let outside = self.nodes.iter().filter(|it| !it.is_on_record);
         let mut running = outside.filter(|it| it.node.life == Life::Running);
         let stray = running.find(|it| match &it.node.follows {
             Some(master) => *master != parking(),
-            None => it.node.keys.count() > 0,
+            // A withdrawn spare that was promoted keeps its keys until an operator removes them.
+            None => it.node.keys.count() > 0 && !is_withdrawn(&it.node.addr),
         });
         stray.map(|it| format!("{} is in no group, and is not parked", it.node.addr))
     }

@@ -20,6 +20,7 @@ use super::{Happening, World, log};
 use crate::check::Rule;
 use crate::dashboard::{Input, polls};
 use crate::moment::Moment;
+use crate::node::Node;
 use crate::plan::{Plan, Story, Zone, ZoneOrder};
 use crate::wire::{Answer, SentinelCommand, Server};
 
@@ -198,6 +199,21 @@ impl World {
             self.promote_at(who, group, &to, false);
         }
         Some(())
+    }
+
+    /// Runs `zone continue` for the active zone, if a parked master has lost writes that a replica
+    /// there has.
+    pub(super) fn continue_zone(&mut self, group: usize) {
+        let master = &self.nodes[self.master_of(group)].node;
+        let waits = self.plan.story() == Some(Story::Loss) && master.is_parked_master();
+        let is_newer = |it: &&Node| {
+            let has_more = |key| it.keys.get(key) > master.keys.get(key);
+            waits && !self.is_standby(&it.addr) && it.keys.keys().any(has_more)
+        };
+        let newer = self.servers_of(group).map(|it| &it.node).find(is_newer);
+        if let Some(to) = newer.map(|it| it.addr.clone()) {
+            self.promote_at(0, group, &to, true);
+        }
     }
 
     /// Returns a sentinel that has the master on record, unless one shows a failover.
