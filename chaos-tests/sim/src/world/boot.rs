@@ -178,7 +178,7 @@ impl World {
         };
         let keys = &self.nodes[node].node.keys;
         let (has_keys, data_age) = (keys.count() > 0, self.now.since(keys.written()));
-        let has_commands = self.plan.has_snapshots() && keys.bytes() > 0;
+        let has_commands = self.plan.syncs() && keys.bytes() > 0;
         let servers = self.probe(node);
         let is_forced = self.may_start_empty(node, waited);
         let facts = Facts {
