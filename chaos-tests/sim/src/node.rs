@@ -373,7 +373,8 @@ impl Node {
     /// Applies the stream of `master` up to `offset`.
     pub(crate) fn catch_up(&mut self, now: Moment, master: &Self, offset: u64) {
         if !self.has_clients {
-            (self.offset, self.data.keys) = (offset, master.data.keys);
+            // A replica of a replica gets the new id along with the new offsets.
+            (self.offset, self.data) = (offset, master.data.clone());
             return;
         }
         if self.data.history != master.data.history {
