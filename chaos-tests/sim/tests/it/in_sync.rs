@@ -92,7 +92,7 @@ fn rare_sequences_break_no_rule() {
         (19436, Profile::Runbook, "+failover-loss"),
         // The old master returns with more writes while its successor is promoted.
         (8124, Profile::Fence, "has answered during the promotion"),
-        // A sentinel hears the master again while it writes its vote.
+        // A sentinel reaches the master again while it writes its vote.
         (
             18656,
             Profile::Runbook,

@@ -30,7 +30,7 @@ use crate::schedule::{Key, Who, sooner};
 
 /// A switchover stops waiting for the fence at the old master when so much of that time is left.
 const PROMOTION_RESERVE: Duration = Duration::from_secs(1);
-/// How long a winner waits for the vote of a peer that may have heard the master again.
+/// How long a winner waits for the vote of a peer that may reach the master again.
 const NEWER_OPINION_MAX: Duration = Duration::from_millis(250);
 /// How long the choice of a candidate waits for fresh INFO.
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);

@@ -1,6 +1,7 @@
 //! The servers of the active site fail, or restart, with less data than the standby has.
 
 use codis_bed::operator::notes_with;
+use codis_bed::wait::eventually;
 
 use super::*;
 
@@ -51,7 +52,10 @@ async fn one_command_continues_all_waiting_groups_from_either_site() {
         let (product, east, keys) = with_older_files().await;
         let (board, line) = (&product.board, format!("zone continue {zone}"));
         until("both groups wait", async || {
-            json::<Vec<serde_json::Value>>(board, &line).len() == 2
+            // The plan fails while the masters are still starting.
+            let plan = attempt(board, &format!("codis-admin {line} --output json"), &[]);
+            let steps = serde_json::from_slice::<Vec<serde_json::Value>>(&plan.stdout);
+            steps.is_ok_and(|it| it.len() == 2)
         })
         .await;
         let plan = admin(board, &line);
@@ -81,14 +85,10 @@ async fn a_master_with_older_files_waits_for_an_operator() {
         let mut own = findings.filter(|it| it.code == "master-follows" && it.groups == [group]);
         own.find(|it| it.advice.contains("Then promote that one"))
     };
-    until("the status names the choices", async || {
-        advice(1).await.is_some() && advice(2).await.is_some()
+    let (keep, give_up) = eventually("the status names the choices", || async {
+        Some((advice(1).await?.command, advice(2).await?.last_resort))
     })
     .await;
-    let [keep, give_up] = [
-        advice(1).await.unwrap().command,
-        advice(2).await.unwrap().last_resort,
-    ];
     let remove = format!("codis-admin group remove-server 1 {}", east[0].addr);
     refused(board, &remove, "may have the last copy");
     run(board, &give_up, &[]);
